@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"sync"
@@ -77,7 +78,7 @@ type branchRuntime struct {
 	choiceKey     string
 	varies        bool
 	choose        func(batch *message.Batch, i int) (int, error)
-	newRouter     func() *changes.Router // nil for a leg
+	newRouter     func(*slog.Logger) *changes.Router // nil for a leg
 	to            []*branchRuntime
 }
 
@@ -335,7 +336,9 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		}
 	}
 
-	branch.newRouter = func() *changes.Router { return changes.NewRouter(spec, e.Config.(route.Composed)) }
+	branch.newRouter = func(log *slog.Logger) *changes.Router {
+		return changes.NewRouter(spec, e.Config.(route.Composed), b.cfg.Env.Scope, log)
+	}
 	if chooser, ok := e.Config.(route.Chooser); ok {
 		branch.choose = chooser.Choose
 		if route.ChoiceKindOf(spec, path, registry) == route.ChoiceStored {

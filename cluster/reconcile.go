@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/plan"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -58,8 +59,13 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 	n.specs.retainRoutes(tables.routes.rows)
 	out := make(map[string]actors.Route, len(tables.routes.rows))
 	failed := map[string]lease.RouteStatus{}
+	var specs []*route.Spec
 	for name, row := range tables.routes.rows {
 		decoded := n.specs.decodeRoute(name, row)
+		if decoded.err == nil {
+			specs = append(specs, decoded.spec)
+		}
+
 		switch {
 		case lacksType(decoded.err):
 			reason := "this node lacks a type of the route, so only nodes with a program that has it can run the route: "
@@ -70,6 +76,8 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 			out[name] = actors.Route{Route: row.value, Name: name, Rev: row.ModRevision, Spec: decoded.spec, Older: decoded.older}
 		}
 	}
+
+	changes.SetRoutes(n.cfg.Scope, specs)
 
 	n.mu.Lock()
 	before := n.unreadable

@@ -46,6 +46,7 @@ const (
 	noteOriginal
 	noteComputedWithout
 	noteLacksBefore
+	noteCleared
 )
 
 // MaxBefore is the longest old value that Batch.NoteBefore keeps for a column outside the table's key.
@@ -97,6 +98,13 @@ func (r Row) Original() []byte {
 // The input left its value out, so that field is wrong.
 func (r Row) ComputedWithout() (column []byte, ok bool) {
 	return r.findNote(anyColumn, noteComputedWithout, noteComputedWithout)
+}
+
+// Cleared returns a JSON object with the fields of an update that a middleware made null because they were missing.
+// An insert would lack them. The result is nil if there are none.
+func (r Row) Cleared() []byte {
+	fields, _ := r.findNote(anyColumn, noteCleared, noteCleared)
+	return fields
 }
 
 const anyColumn = -1
@@ -156,13 +164,17 @@ func (b *Batch) DescribeAll(table *Table) {
 func (b *Batch) Describe(table *Table, op Op) { b.SetRow(len(b.msgs)-1, Row{Table: table, Op: op}) }
 
 // Redescribe is Describe for a middleware that makes the notes of a row again, for a result of
-// Table.WithColumns. Only the operation, ComputedWithout and LacksBefore stay, and KeyChanged if the key is gone.
+// Table.WithColumns. Only the operation, ComputedWithout, Cleared and LacksBefore stay, and KeyChanged if the key is gone.
 func (b *Batch) Redescribe(table *Table) {
 	old := b.Row(len(b.msgs) - 1)
 	b.Describe(table, old.Op)
 
 	if name, ok := old.ComputedWithout(); ok {
 		b.addNote(noteComputedWithout, 0, name)
+	}
+
+	if fields := old.Cleared(); fields != nil {
+		b.addNote(noteCleared, 0, fields)
 	}
 
 	if old.LacksBefore() {
@@ -217,6 +229,9 @@ func (b *Batch) NoteComputedWithout(i, column int) {
 	name := b.Row(i).Table.Columns[column].Name
 	b.rows.addNote(i, noteComputedWithout, 0, unsafe.Slice(unsafe.StringData(name), len(name)))
 }
+
+// NoteCleared sets Row.Cleared of message i.
+func (b *Batch) NoteCleared(i int, fields []byte) { b.rows.addNote(i, noteCleared, 0, fields) }
 
 func (b *Batch) addNote(kind byte, column int, value []byte) {
 	b.rows.addNote(len(b.msgs)-1, kind, column, value)

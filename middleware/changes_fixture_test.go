@@ -102,7 +102,7 @@ func (r *modelRoute) sendTo(e *route.Endpoint, b *message.Batch) error {
 	}
 
 	var choices []int
-	router := changes.NewRouter(r.spec, composed)
+	router := changes.NewRouter(r.spec, composed, nil, nil)
 	for i := 0; router.IsSwitch() && i < b.Len(); i++ {
 		chosen, err := router.Choose(b, i)
 		if err != nil {

@@ -171,6 +171,41 @@ func TestAppendingOutputsAndChosenOperationsGetNoRemovals(t *testing.T) {
 	}
 }
 
+func TestUpdateOfARefusedRowSparesAnotherWithItsKey(t *testing.T) {
+	t.Parallel()
+	other := modelRow{"id": 2, "tenant": 2, "qty": 5, "doc": "b"}
+	for way, key := range map[string][]int{"other key": {0}, "longer key": {0, 2}, "broker": {0}} {
+		table, r := modelTable("orders", false), routeFor(t, way, firstTenant, "db: {table: a, key: qty}")
+		table.Key = key
+
+		err := cmp.Or(r.send(changeOf(table, message.OpInsert, nil, rowInside)), r.send(changeOf(table, message.OpUpdate, other, other)))
+		if rows := cmp.Or(r.next, r).tables["a"]; err != nil || len(rows) != 1 {
+			t.Errorf("%s: %v, %v", way, rows, err)
+		}
+	}
+}
+
+func TestPatchWithoutTheFieldOfAFilterIsNoRemoval(t *testing.T) {
+	t.Parallel()
+	b := batch(`{"id":1,"qty":2}`)
+	b.AddText("op", "update")
+
+	if err := newModelRoute(t, firstTenant, "db: {table: a, key: id, operation: op}").send(b); err != nil || b.Len() > 0 {
+		t.Errorf("%s, %v", payloads(b), err)
+	}
+}
+
+func TestFileWarnsOfFilteredRoutesIntoOneTable(t *testing.T) {
+	t.Parallel()
+	for output, want := range map[string]bool{tableA: true, tableB: false} {
+		const input = "input: {db: {table: in}, steps: [" + firstTenant + "]}"
+		file, err := route.Decode("f", fmt.Appendf(nil, "x: {%s, output: {%s}}\nz: {%[1]s, output: {%[3]s}}", input, tableA, output), modelTypes, route.Options{})
+		if err != nil || strings.Contains(fmt.Sprint(file.Warnings), "route z writes to the same place") != want {
+			t.Errorf("%s: %v, %v", output, file, err)
+		}
+	}
+}
+
 func TestRemovalShowsNoValuesOfARefusedRow(t *testing.T) {
 	t.Parallel()
 	for isFull, want := range map[bool]string{false: `{"doc":null,"id":1,"qty":null,"tenant":null}`, true: ""} {
@@ -234,6 +269,7 @@ func TestExplainSaysWhenChangesMayDifferFromACopy(t *testing.T) {
 	for _, test := range []struct{ steps, output, want string }{
 		{firstTenant, tableA, "REPLICA IDENTITY FULL): a row that begins to match the filter must be whole"},
 		{`{filter: 'd(doc).isToday()'}`, tableA, "not always: filter depends on the clock"},
+		{"", "switch: {when: [{if: qty == 0, to: {" + tableA + "}}], default: {" + tableByK + "}}", "with a different key"},
 		{`{split: doc}`, tableA, "not always: split makes several rows"},
 		{firstTenant, "db: {table: log}, steps: [debezium]", "set on_filtered: delete"},
 		{"", "fanout: [{" + tableA + ", name: x}, {" + tableA + ", name: y, steps: [" + firstTenant + "]}]", "another output writes to the same place"},

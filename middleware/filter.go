@@ -21,13 +21,7 @@ func filterType() connectors.MiddlewareType {
 			Input: true, Output: true,
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
-			c := config.(*FilterConfig)
-			path := site.Spec.ChangePathAt(config, nil)
-
-			return connectors.StageFunc(func() connectors.Middleware {
-				selector := changes.NewSelector(path, c.filter.Outcomes, c.SelectsBy())
-				return &filter{expression: c.filter, selector: selector, drop: c.OnError == "drop", stop: site.OnError == route.OnErrorStop}
-			}), nil
+			return filterStage{config.(*FilterConfig), site, site.Spec.ChangePathAt(config, nil)}, nil
 		},
 	}
 }
@@ -86,6 +80,21 @@ func (c *FilterConfig) SelectsBy() route.Origin {
 
 	return c.filter.Reads()
 }
+
+type filterStage struct {
+	config *FilterConfig
+	site   connectors.Site
+	path   *route.ChangePath
+}
+
+func (s filterStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	c := s.config
+	selector := changes.NewSelector(s.path, c.filter.Outcomes, c.SelectsBy(), s.site.Env.Scope, claim.Log)
+
+	return &filter{expression: c.filter, selector: selector, drop: c.OnError == "drop", stop: s.site.OnError == route.OnErrorStop}, nil
+}
+
+func (filterStage) Close() error { return nil }
 
 type filter struct {
 	selector   *changes.Selector // nil unless an output applies changes by key

@@ -52,6 +52,11 @@ func (t *transform) transformChange(dst []byte, b *message.Batch, i int) ([]byte
 
 	out, err := t.transformRecord(dst, b, i)
 	if err == nil {
+		if m := t.mapping; m != nil && len(m.cleared) > 0 {
+			m.cleared = jsontext.CloseObject(m.cleared, 0)
+			b.NoteCleared(i, m.cleared)
+		}
+
 		return out, nil
 	}
 

@@ -40,6 +40,7 @@ type addition struct {
 type mappingState struct {
 	// clearsMissing makes a computed top-level field null instead of leaving it out.
 	clearsMissing bool
+	cleared       []byte // those members, each after a comma
 
 	*mapping
 	names   jsonfield.Names
@@ -346,7 +347,7 @@ func (m *mappingState) appendPayload(dst []byte, b *message.Batch, i int) ([]byt
 		}
 	}
 
-	m.missing = ""
+	m.missing, m.cleared = "", m.cleared[:0]
 	mark := len(dst)
 	dst, _ = m.appendNode(dst, &m.root)
 	for k := range m.additions {
@@ -394,6 +395,7 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 			valueAt := len(dst)
 			if dst, ok = m.appendNode(dst, &x.value); !ok && m.clearsMissing && n == &m.root && !(x.value.bare && x.value.field >= 0) {
 				dst = append(dst[:valueAt], "null"...)
+				m.cleared = append(append(append(m.cleared, ','), x.key...), "null"...)
 			} else if !ok {
 				dst = dst[:mark]
 				continue

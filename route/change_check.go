@@ -54,7 +54,7 @@ func (l changeLeg) findTableProblems(table PartialTable) (problems []string) {
 	}
 
 	if column := l.omittedKey(table.Key); column != "" && l.firstSelector() >= 0 {
-		problems = append(problems, fmt.Sprintf("its key lacks column %q, so a delete could hit another row", column))
+		problems = append(problems, fmt.Sprintf("its key lacks column %q, so it can't safely delete a row that stops matching", column))
 	}
 
 	for _, column := range table.Large {
@@ -105,7 +105,8 @@ func (l changeLeg) selectsRows(step int) bool {
 }
 
 func hasName(names []string, name string) bool {
-	return slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
+	name = strings.ReplaceAll(name, " ", "_")
+	return slices.ContainsFunc(names, func(other string) bool { return strings.EqualFold(strings.ReplaceAll(other, " ", "_"), name) })
 }
 
 // getsChanges reports whether the leg applies updates and deletes of this input.
@@ -125,6 +126,12 @@ func (l changeLeg) findProblems(source SourceCapabilities, legs []changeLeg) (pr
 		if key := l.steps.trace(part); source.DeleteKey != "" && key.Fields != nil && !key.IsOpen && !slices.Contains(key.Fields, source.DeleteKey) {
 			problems = append(problems, fmt.Sprintf("its key needs field %q, which deletes lack (make the key from %s)", key.Fields[0], source.DeleteKey))
 		}
+	}
+
+	if slices.ContainsFunc(legs, func(other changeLeg) bool {
+		return other.target != nil && l.sharesRows(other) && !slices.Equal(l.target.Key, other.target.Key)
+	}) {
+		problems = append(problems, "another output writes to the same place with a different key (give both the same key)")
 	}
 
 	return slices.Compact(problems)
@@ -196,6 +203,7 @@ func (j *legJudge) checkChanges(legs []changeLeg) {
 
 	if first := leg.firstSelector(); first >= 0 {
 		j.addCondition("no two rows of the input have the same key in the output, even if the " + leg.steps[first].name + " passes only one (otherwise one may delete the other)")
+		j.addCondition("nothing outside this cluster writes rows there that the " + leg.steps[first].name + " refuses (otherwise they may be deleted: set on_delete: ignore, or filter out deletes)")
 	}
 
 	if leg.target.TruncateHint != "" && source.DeleteKey == "" {

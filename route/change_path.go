@@ -2,6 +2,7 @@ package route
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/mqbridge/mqb/message"
 )
@@ -24,6 +25,7 @@ func (s changeStep) blocksRemovals() bool {
 // changeLeg is the way of changes to one output.
 type changeLeg struct {
 	OutputLeg
+	route     string        // that has the output
 	target    *ChangeTarget // nil if the leg appends
 	steps     changeSteps
 	isDecoded bool // a middleware makes the changes, and steps begins after it
@@ -39,7 +41,9 @@ func (s *Spec) changeLegs() (legs []changeLeg) {
 	}
 
 	for _, output := range last.Outputs() {
-		legs = append(legs, newChangeLeg(input, output))
+		leg := newChangeLeg(input, output)
+		leg.route = last.Name
+		legs = append(legs, leg)
 	}
 
 	return legs
@@ -208,6 +212,10 @@ type ChangePath struct {
 	IsShared, IsContested bool
 	// IsStored means that the changes come from an outbox, which doesn't keep message.Table.Source.
 	IsStored bool
+	// IsEdited means that an earlier step may have changed fields.
+	IsEdited bool
+	// Warning lets only one worker of the step warn of rows that stay.
+	Warning sync.Once
 
 	before changeSteps
 	legs   []changeLeg
@@ -237,6 +245,7 @@ func (s *Spec) ChangePathAt(config any, branch *Endpoint) *ChangePath {
 
 func (p *ChangePath) addLeg(leg changeLeg, step int, all []changeLeg) {
 	p.before, p.legs = leg.steps[:step], append(p.legs, leg)
+	p.IsEdited = slices.ContainsFunc(p.before, func(s changeStep) bool { return s.Edits })
 	if leg.target.Operation != "" {
 		p.Operations = append(p.Operations, leg.target.Operation)
 	}
@@ -257,16 +266,29 @@ func (p *ChangePath) SharesRows(other *ChangePath) bool {
 	return other != nil && slices.ContainsFunc(p.legs, func(leg changeLeg) bool { return slices.ContainsFunc(other.legs, leg.sharesRows) })
 }
 
-// OmittedKey returns a column of the source's key if an output has only the other ones, and no condition selects
-// by it. Several rows then have the same key in the output. Otherwise it returns "".
+// OmittedKey returns a column of the source's key that the key of an output lacks, unless a condition selects
+// by it. Several rows may then have the same key in the output. Otherwise it returns "".
 func (p *ChangePath) OmittedKey(sourceKey []string) string {
 	for _, leg := range p.legs {
 		if column := leg.omittedKey(sourceKey); column != "" {
 			return column
 		}
+
+		// After an outbox, sourceKey may have the names that steps gave it.
+		if !(p.IsStored && p.IsEdited) && leg.hasOtherKey(sourceKey) {
+			return sourceKey[0]
+		}
 	}
 
 	return ""
+}
+
+// hasOtherKey reports whether the output's key is made only of fields outside the source's key.
+func (l changeLeg) hasOtherKey(sourceKey []string) bool {
+	key := l.steps.trace(l.target.Key...)
+	isUsed := func(column string) bool { return hasName(key.Fields, column) }
+
+	return len(sourceKey) > 0 && key.Fields != nil && !key.IsOpen && !key.HasMetadata && !slices.ContainsFunc(sourceKey, isUsed)
 }
 
 func (l changeLeg) omittedKey(sourceKey []string) string {

@@ -13,6 +13,8 @@ type ChangeTarget struct {
 	NeedsWholeRows bool
 	// TruncateHint says how to make the output apply truncates. It is "" if it does, or ignores them on purpose.
 	TruncateHint string
+	// HasRouteName means that the table is named after the route, so equal settings mean different tables.
+	HasRouteName bool
 	// OptIn is the setting without which it gets no removals. It is "" if it gets them.
 	OptIn string
 }

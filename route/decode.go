@@ -51,6 +51,8 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 		return nil, d.errs
 	}
 
+	d.warnOfRivals()
+
 	return &File{Routes: d.routes, Warnings: d.warnings}, nil
 }
 

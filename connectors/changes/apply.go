@@ -88,6 +88,8 @@ type Edit struct {
 	// Omitted is Unchanged, or else the names that such columns had before a broker. Steps may have
 	// renamed or dropped those since.
 	Omitted []string
+	// Cleared is message.Row.Cleared.
+	Cleared []byte
 
 	// OldKey is nil unless the update has changed the output's key. Then it has an entry for each key column.
 	OldKey []OldValue
@@ -296,7 +298,7 @@ func (r *Reader) readUpdate(row message.Row) error {
 		}
 	}
 
-	r.edit.Omitted = r.edit.Unchanged
+	r.edit.Omitted, r.edit.Cleared = r.edit.Unchanged, row.Cleared()
 
 	computed := slices.Index(r.keyColumns, -1)
 	if computed >= 0 && row.KeyChanged() {

@@ -180,6 +180,10 @@ func (e *evidence) isMadeOfKey(part route.KeyPart, hasKey bool) bool {
 
 func (e *evidence) knowsOldAfterBroker(field string, source *route.ValueSource) bool {
 	value, isCopy := member(e.batch.Payload(e.index), field), !source.IsComputed && !source.IsOpen
+	if value == nil && e.op == message.OpUpdate && !e.isRemoval && !slices.Contains(inputOperations, e.names.operation) {
+		return true // an application may send only the changed fields, so the row hasn't left
+	}
+
 	if value == nil { // changes of these systems have all columns, so the table has none with this name
 		return isCopy && (e.names.operation == "postgres.operation" || e.names.operation == "mysql.operation") && !e.isUnchanged(field)
 	}

@@ -1,9 +1,11 @@
 package changes
 
 import (
+	"log/slog"
 	"slices"
 	"sync"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,7 +23,7 @@ type Router struct {
 }
 
 // NewRouter returns the router of a composed output, or nil if no branch applies changes by key.
-func NewRouter(spec *route.Spec, output route.Composed) *Router {
+func NewRouter(spec *route.Spec, output route.Composed, node *connectors.Scope, log *slog.Logger) *Router {
 	if !spec.AppliesChanges() {
 		return nil
 	}
@@ -31,7 +33,7 @@ func NewRouter(spec *route.Spec, output route.Composed) *Router {
 
 	for i, branch := range output.Branches() {
 		if r.paths = append(r.paths, spec.ChangePathAt(output, branch.Endpoint)); r.config != nil {
-			r.selectors = append(r.selectors, NewSelector(r.paths[i], r.config.ConditionOf(i), r.config.SelectsBy()))
+			r.selectors = append(r.selectors, NewSelector(r.paths[i], r.config.ConditionOf(i), r.config.SelectsBy(), node, log))
 		}
 	}
 

@@ -1,12 +1,16 @@
 package changes
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -24,15 +28,18 @@ type Selector struct {
 	ignoresRows bool
 
 	omittedKeys map[*message.Table]string
+	rivals      rivalWatch
+	log         *slog.Logger // may be nil
 }
 
 // NewSelector returns the selector of a condition, or nil if path is nil.
-func NewSelector(path *route.ChangePath, condition route.Condition, reads route.Origin) *Selector {
+func NewSelector(path *route.ChangePath, condition route.Condition, reads route.Origin, node *connectors.Scope, log *slog.Logger) *Selector {
 	if path == nil {
 		return nil
 	}
 
 	s := &Selector{evidence: newEvidence(path), condition: condition, reads: reads, omittedKeys: map[*message.Table]string{}}
+	s.rivals.current, s.log = currentRoutes.In(node), log
 	s.isOldKnown = func(reads *route.Origin) bool { return !reads.Varies && allParts(reads, s.knowsOld) }
 	s.isNewKnown = func(reads *route.Origin) bool { return allParts(reads, s.knowsNew) }
 	s.ignoresRows = reads.Fields == nil && !reads.Varies && allParts(&reads, s.isIndependent)
@@ -61,8 +68,26 @@ func (s *Selector) Select(batch *message.Batch, i int, matches bool, failure err
 
 // judges loads message i, and reports whether the plain result of the condition may be wrong for it. s may be nil.
 func (s *Selector) judges(batch *message.Batch, i int) bool {
-	return s != nil && (!s.ignoresRows || route.IsRemoval(batch, i)) && s.load(batch, i)
+	if s == nil || s.ignoresRows && !route.IsRemoval(batch, i) || !s.load(batch, i) {
+		return false
+	}
+
+	if problem := s.rivals.check(s.path); problem != "" && !s.isRemoval {
+		s.warn(problem)
+		return false
+	}
+
+	return true
 }
+
+func (s *Selector) warn(problem string) {
+	if s.log != nil {
+		s.path.Warning.Do(func() { s.log.Warn(problem, logging.Surprise, logging.Event) })
+	}
+}
+
+const otherKeyWarning = "the output may differ from a fresh copy: its key isn't that of the source, so a delete could hit another row, and the old row stays if it stops matching a condition " +
+	"(use the source's key, or send whole old rows: REPLICA IDENTITY FULL in PostgreSQL, and the step debezium for a broker)"
 
 var (
 	errUnchangedValue = errors.New("the condition reads a large value that the update left out because it is unchanged (set REPLICA IDENTITY FULL on the source table)")
@@ -95,7 +120,10 @@ func (s *Selector) buildRemoval() (isNeeded bool, err error) {
 	mayMatch, mayMiss := s.judgeOldRow()
 
 	switch {
-	case !mayMatch, isUpdate && s.hasNullKey(), mayMiss && s.hasShortKeyAfterBroker():
+	case !mayMatch, isUpdate && s.hasNullKey():
+		return false, nil
+	case mayMiss && (s.hasShortKeyAfterBroker() || isUpdate && (s.omittedKey() != "" || s.hasOtherKeyAfterBroker())):
+		s.warn(otherKeyWarning)
 		return false, nil
 	case !hasKey:
 		return false, s.lostKeyError()
@@ -163,6 +191,27 @@ func (s *Selector) hasShortKeyAfterBroker() bool {
 	return columns > 0
 }
 
+// hasOtherKeyAfterBroker reports whether a value of the source's key is in no field of the output's key.
+func (s *Selector) hasOtherKeyAfterBroker() bool {
+	key, _ := s.old.Meta(0, s.names.key)
+	if own := s.path.Key; s.row.Table != nil || s.path.IsEdited || own.Fields == nil || own.IsOpen || own.HasMetadata || !jsontext.Valid(key) {
+		return false
+	}
+
+	for values, _ := jsontext.NewElements(key); values.Next(); {
+		isUsed := false
+		for members, _ := jsontext.NewMembers(s.validPayload()); !isUsed && members.Next(); {
+			isUsed = bytes.Equal(members.Value, values.Value) && s.isKeyField(s.fieldName(members.Name))
+		}
+
+		if !isUsed {
+			return true
+		}
+	}
+
+	return false
+}
+
 func (s *Selector) validPayload() []byte {
 	if payload := s.old.Payload(0); jsontext.Valid(payload) {
 		return payload
@@ -183,8 +232,20 @@ func (s *Selector) checkGuess() error {
 		return nil
 	}
 
-	if s.row.Table == nil {
+	// A removal without a key hits no row: the output skips or refuses it.
+	column := s.omittedKey()
+	if column == "" || s.hasNullKey() {
 		return nil
+	}
+
+	return fmt.Errorf("the delete doesn't tell whether its row matched, and the output's key lacks column %q, so it could hit another row "+
+		"(add it to the key, or set REPLICA IDENTITY FULL on %s in PostgreSQL)", column, s.row.Table.QualifiedName())
+}
+
+// omittedKey is route.ChangePath.OmittedKey for the loaded change.
+func (s *Selector) omittedKey() string {
+	if s.row.Table == nil {
+		return ""
 	}
 
 	table := s.row.Table.Source()
@@ -198,10 +259,5 @@ func (s *Selector) checkGuess() error {
 		s.omittedKeys[table] = column
 	}
 
-	if column == "" {
-		return nil
-	}
-
-	return fmt.Errorf("the change doesn't tell whether its row matched before, and the output's key lacks column %q, so a delete could hit another row "+
-		"(add it to the key, or set REPLICA IDENTITY FULL on %s in PostgreSQL)", column, table.QualifiedName())
+	return column
 }

@@ -9,6 +9,7 @@ func (c *Config) ChangeTarget() *route.ChangeTarget {
 		return nil
 	}
 
+	target.HasRouteName = c.Collection == ""
 	if target.NeedsWholeRows = c.Format != formatRaw; c.hasIDTemplate() {
 		target.Key = c.RecordKey().Parts
 	}

@@ -38,7 +38,11 @@ func (f programField) needed() []NeededField {
 	}
 
 	return []NeededField{{Name: f.path.String(), IsIn: func(b *message.Batch, i int) bool {
-		return f.path.find(stringView(b.Payload(i))).Exists()
+		// A field may stay missing forever, and a search for its name is much faster than parsing.
+		payload, last := stringView(b.Payload(i)), &f.path[len(f.path)-1]
+		mayHaveIt := last.inList || strings.Contains(payload, last.nameEnd) || strings.IndexByte(payload, '\\') >= 0
+
+		return mayHaveIt && f.path.find(payload).Exists()
 	}}}
 }
 

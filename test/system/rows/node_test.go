@@ -80,7 +80,7 @@ func (c *localCluster) run(t *testing.T, meanwhile func()) (failures map[string]
 	runners := make(chan *actors.Node, 1)
 	node, err := cluster.NewNode(cluster.Config{
 		Name: nodeName, Cluster: nodeName, Address: nodeName, Version: cluster.Version, LeaseTTL: runTimeout,
-		Coordinator: c.coordinator, Registry: builtin.Registry(), DataDir: c.env.DataDir, Budget: c.env.Budget, Log: log,
+		Coordinator: c.coordinator, Registry: builtin.Registry(), DataDir: c.env.DataDir, Budget: c.env.Budget, Log: log, Scope: new(connectors.Scope),
 		NewRunner: func(config actors.Config) (cluster.Runner, error) {
 			runner, err := actors.New(config)
 			if err == nil {

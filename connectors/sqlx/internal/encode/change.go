@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -108,6 +109,7 @@ func (e *objectEncoder) appendUpdate(dst, payload []byte, edit *changes.Edit, tr
 		return dst, 0, err
 	}
 
+	e.keepDefaults(payload, edit.Cleared)
 	flags, err := e.updateFlags(payload, edit)
 	if err != nil {
 		return dst, 0, err
@@ -135,6 +137,15 @@ func (e *objectEncoder) appendUpdate(dst, payload []byte, edit *changes.Edit, tr
 	}
 
 	return e.appendChange(dst, payload, Change{flags: flags, Transaction: transaction, Columns: e.written}, edit.OldKey)
+}
+
+// keepDefaults leaves out the cleared fields whose columns have a default, since an insert doesn't make those null.
+func (e *objectEncoder) keepDefaults(payload, cleared []byte) {
+	for members, _ := jsontext.NewMembers(cleared); members.Next(); {
+		if c, _ := e.target.findColumn(string(members.Name)); c >= 0 && !e.target.Columns[c].NoDefault && e.isNull(payload, c) {
+			e.found[c] = valueRange{}
+		}
+	}
 }
 
 func (e *objectEncoder) updateFlags(payload []byte, edit *changes.Edit) (flags ChangeFlags, err error) {
