@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -19,6 +20,10 @@ type StoredRules struct {
 // OpenRules reads the rules from the target. It refuses other rules and another key. The caller closes the result.
 func (s *Sync) OpenRules(ctx context.Context, session db.Session) (*StoredRules, error) {
 	known, err := loadState(ctx, session, headItem, rulesItem)
+	if err == nil && known.Slot == "" && len(known.rules.Rules) == 0 {
+		err = refuseOtherRules(ctx, session)
+	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -33,6 +38,34 @@ func (s *Sync) OpenRules(ctx context.Context, session db.Session) (*StoredRules,
 	}
 
 	return &StoredRules{renames: renameReader{sync: s, position: known.Position}, rules: known.rules}, nil
+}
+
+// refuseOtherRules is for a name that no sync has. The user may have forgotten the name of one with rules.
+func refuseOtherRules(ctx context.Context, session db.Session) error {
+	locator, ok := session.(db.Locator)
+	if !ok {
+		return nil
+	}
+
+	var ruled []db.SyncItem
+	_, err := locator.ReadSyncs(ctx, []string{rulesItem}, func(item db.SyncItem) {
+		var set rules.Set
+		if item.Name == rulesItem && (json.Unmarshal([]byte(item.Value), &set) != nil || set.IsActive()) {
+			ruled = append(ruled, item)
+		}
+	})
+	if err != nil || len(ruled) == 0 {
+		return err
+	}
+
+	site, err := locator.Locate(ctx)
+	for _, item := range ruled {
+		if site.Resolve(db.Name{Schema: item.Schema}) == site.Resolve(db.Name{}) {
+			return fault.Permanent(fmt.Errorf("the target has the filters or masks of the sync %s", item.Sync), "add --name "+item.Sync)
+		}
+	}
+
+	return err
 }
 
 // Bind returns the rules for a version that was just read. A *ProblemsError says why they can't be applied.

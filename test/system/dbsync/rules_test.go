@@ -91,6 +91,10 @@ func TestRulesOutlastRenamesAndForgottenFlags(t *testing.T) {
 
 	p.inTarget("DELETE FROM people WHERE n = 1; UPDATE orders SET email = '' WHERE n = 1; INSERT INTO orders VALUES (2, 8)")
 	p.wantRuledRepairs(3)
+
+	p.Name = "other"
+	_, err = p.repairRuled()
+	wantErrorWith(t, err, "masks of the sync")
 	p.wantNoSecret()
 }
 
