@@ -102,7 +102,7 @@ func TestRulesThatCannotHoldAreRefused(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL, born date, lowered text GENERATED ALWAYS AS (lower(email)) STORED) PARTITION BY RANGE (id);
 		CREATE TABLE low PARTITION OF users FOR VALUES FROM (0) TO (9); CREATE TABLE high PARTITION OF users FOR VALUES FROM (9) TO (99);
-		INSERT INTO users VALUES (1, 's3cr3t@1'), (9, 's3cr3t@9')`)
+		INSERT INTO users SELECT n, 's3cr3t@' || n FROM generate_series(1, 9) n`)
 	p.setRules("users.mail=hash users.id=null users.email=null users.born=hash", "user: id > 0", "users: tenant == 7")
 	wantErrorWith(t, p.tryDrain(), "matches no synced column", "matches no synced table", "in a key", "NOT NULL", "type date", "reads tenant")
 
@@ -171,7 +171,7 @@ func TestRulesFollowTheRenamesOfMySQL(t *testing.T) {
 		CREATE TABLE logins (email varchar(40) PRIMARY KEY) SELECT email FROM users LIMIT 300; ANALYZE TABLE users, logins`)
 	p.setRules("users.Email=hash logins.email=hash", "users: tenant == 7")
 	p.drainWithChange(func() {
-		p.wantNoSecret() // the target has the ranges now
+		p.wantInTarget("SELECT value::json -> 'ranges' FROM __mqb_sync WHERE item LIKE 'copy/%' AND value LIKE '%logins%'", `[""]`) // they would have keys
 		p.change("ALTER TABLE users RENAME COLUMN email TO city, RENAME COLUMN city TO email")
 	})
 	wantText(t, p.log.String(), "altered while it was copied")
