@@ -43,7 +43,10 @@ func (*changeColumnsConfig) ChangeTarget() *route.ChangeTarget {
 
 // TraceKey implements route.KeyTracer.
 func (c *changeColumnsConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
-	if part.Namespace == "payload" && part.Name == c.Prefix+"version" {
+	switch part {
+	case route.KeyPart{Namespace: "payload", Name: c.Prefix + "operation"}:
+		part = route.KeyPart{Namespace: "metadata", Name: "operation"} // each system has its own prefix
+	case route.KeyPart{Namespace: "payload", Name: c.Prefix + "version"}:
 		part = route.KeyPart{Namespace: "metadata", Name: route.VersionKey}
 	}
 
@@ -141,10 +144,10 @@ func hasLostOperation(b *message.Batch, i int) bool {
 // appendRow adds message i without its metadata. If op differs from its operation, the row has the old values.
 func (l *changeLogger) appendRow(b *message.Batch, i int, op message.Op) error {
 	row := b.Row(i)
-	if l.payload = append(l.payload[:0], '{'); op != message.OpTruncate {
-		if err := l.appendFields(b.Payload(i), row, op != row.Op); err != nil {
-			return err
-		}
+	if l.payload = append(l.payload[:0], '{'); op == message.OpTruncate {
+		l.appendNulls(row.Table)
+	} else if err := l.appendFields(b.Payload(i), row, op != row.Op); err != nil {
+		return err
 	}
 
 	version, _ := b.Meta(i, route.VersionKey)
@@ -162,6 +165,15 @@ func (l *changeLogger) appendRow(b *message.Batch, i int, op message.Op) error {
 	l.out.SetRow(l.out.Len()-1, row)
 
 	return nil
+}
+
+// appendNulls gives a truncate the fields of its table, since the first row of a CSV file makes the header.
+func (l *changeLogger) appendNulls(table *message.Table) {
+	for c := range table.Columns {
+		if name := table.Columns[c].Name; name != l.operationField && name != l.versionField {
+			l.payload = append(jsontext.AppendString(l.payload, []byte(name)), ":null,"...)
+		}
+	}
 }
 
 func (l *changeLogger) appendFields(object []byte, row message.Row, isOld bool) error {

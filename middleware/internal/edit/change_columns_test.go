@@ -24,7 +24,7 @@ func TestChangeColumnsMakeARowOfEachChange(t *testing.T) {
 		note     func(*message.Batch)
 	}{
 		{message.OpRead, `{"id":1}`, `{"id":1,"_operation":"read","_version":7}`, nil},
-		{message.OpTruncate, ``, `{"_operation":"truncate","_version":7}`, nil},
+		{message.OpTruncate, ``, `{"id":null,"body":null,"_operation":"truncate","_version":7}`, nil},
 		{
 			message.OpUpdate, `{"id":2}`, `{"id":1,"_operation":"delete","_version":7} {"id":2,"_operation":"update","_version":7}`,
 			func(b *message.Batch) { b.NoteBefore(0, []byte("1")) },
