@@ -271,6 +271,7 @@ func TestExplainSaysWhenChangesMayDifferFromACopy(t *testing.T) {
 		{`{filter: 'd(doc).isToday()'}`, tableA, "not always: filter depends on the clock"},
 		{"", "switch: {when: [{if: qty == 0, to: {" + tableA + "}}], default: {" + tableByK + "}}", "with a different key"},
 		{`{split: doc}`, tableA, "not always: split makes several rows"},
+		{"change_columns, " + firstTenant, "db: {table: log}", "run change_columns after it"},
 		{firstTenant, "db: {table: log}, steps: [debezium]", "set on_filtered: delete"},
 		{"", "fanout: [{" + tableA + ", name: x}, {" + tableA + ", name: y, steps: [" + firstTenant + "]}]", "another output writes to the same place"},
 	} {

@@ -122,6 +122,12 @@ func (l changeLeg) findProblems(source SourceCapabilities, legs []changeLeg) (pr
 		}
 	}
 
+	for at, step := range l.laterSteps {
+		if reads := l.laterSteps.selectsBy(at); l.target.OptIn == "" && (reads.Fields != nil || reads.IsOpen) {
+			problems = append(problems, fmt.Sprintf("%s sends no delete for a row that stops matching, and may skip real deletes (run %s after it)", step.name, l.laterSteps[0].name))
+		}
+	}
+
 	for _, part := range l.target.Key {
 		if key := l.steps.trace(part); source.DeleteKey != "" && key.Fields != nil && !key.IsOpen && !slices.Contains(key.Fields, source.DeleteKey) {
 			problems = append(problems, fmt.Sprintf("its key needs field %q, which deletes lack (make the key from %s)", key.Fields[0], source.DeleteKey))

@@ -29,6 +29,8 @@ type changeLeg struct {
 	target    *ChangeTarget // nil if the leg appends
 	steps     changeSteps
 	isDecoded bool // a middleware makes the changes, and steps begins after it
+	// laterSteps begins with the middleware that is the target, if there is one.
+	laterSteps changeSteps
 }
 
 // changeLegs lists the legs of the whole route, even if the spec is one half of an outbox.
@@ -51,14 +53,15 @@ func (s *Spec) changeLegs() (legs []changeLeg) {
 
 func newChangeLeg(input *Endpoint, output OutputLeg) changeLeg {
 	leg, path := changeLeg{OutputLeg: output}, slices.Concat([]*Endpoint{input}, output.Through, []*Endpoint{output.Endpoint})
+	steps := &leg.steps
 	for i, e := range path {
 		for _, m := range slices.Backward(e.Middlewares) {
-			if leg.target = changeTargetOf(m.Config); leg.target != nil {
-				return leg
+			if target := changeTargetOf(m.Config); target != nil && leg.target == nil {
+				leg.target, steps = target, &leg.laterSteps
 			}
 
-			leg.steps = append(leg.steps, changeStep{name: m.Type, config: m.Config, MiddlewareCapabilities: m.capabilities.withEffects()})
-			if m.capabilities.MakesChanges || m.capabilities.Codec && e == input {
+			*steps = append(*steps, changeStep{name: m.Type, config: m.Config, MiddlewareCapabilities: m.capabilities.withEffects()})
+			if leg.target == nil && (m.capabilities.MakesChanges || m.capabilities.Codec && e == input) {
 				leg.steps, leg.isDecoded = nil, m.capabilities.MakesChanges
 			}
 		}
@@ -68,11 +71,13 @@ func newChangeLeg(input *Endpoint, output OutputLeg) changeLeg {
 		}
 
 		if e != input && e != output.Endpoint {
-			leg.steps = append(leg.steps, changeStep{name: e.Type, config: e.Config, next: path[i+1]})
+			*steps = append(*steps, changeStep{name: e.Type, config: e.Config, next: path[i+1]})
 		}
 	}
 
-	leg.target = changeTargetOf(output.Endpoint.Config)
+	if leg.target == nil {
+		leg.target = changeTargetOf(output.Endpoint.Config)
+	}
 
 	return leg
 }
