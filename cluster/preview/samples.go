@@ -27,6 +27,10 @@ func RunSamples(ctx context.Context, spec *route.Spec, samples *message.Batch, s
 		p.note("all secrets are placeholders: " + secretErr.Error())
 	}
 
+	if spec.InputCapabilities().Versioned && spec.AppliesChanges() {
+		p.note("samples are plain records, so updates and deletes aren't tested (if a step needs changes, name it in skip)")
+	}
+
 	coordinator := memory.New()
 	defer coordinator.Close()
 

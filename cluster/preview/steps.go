@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -87,34 +88,59 @@ func (p *partitionPreview) runOutput(ctx context.Context, batch *message.Batch, 
 }
 
 // distribute returns the messages of each branch of a composed output.
-func (p *partitionPreview) distribute(batch *message.Batch, output *route.Endpoint, place stepPlace) []*message.Batch {
-	shares := make([]*message.Batch, len(output.Config.(route.Composed).Branches()))
-	for i := range shares {
-		shares[i] = emptyBatchLike(batch)
-	}
+func (p *partitionPreview) distribute(batch *message.Batch, output *route.Endpoint, place stepPlace) (shares []*message.Batch) {
+	composed := output.Config.(route.Composed)
+	router := changes.NewRouter(p.spec, composed, p.Env.Scope, p.Log)
+	choices := p.chooseBranches(batch, output, router, place)
 
-	for i := range batch.Len() {
-		takers := shares
-		if chooser, ok := output.Config.(route.Chooser); ok {
-			switch chosen, err := chooser.Choose(batch, i); {
-			case err != nil:
-				p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, p.refusal(place.dlq, output.Type, err))
-				continue
-			case chosen < 0:
-				p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, Result{Outcome: Filtered, By: output.Type, Reason: "no case matches"})
-				continue
-			default:
-				takers = shares[chosen : chosen+1]
+	for branch := range composed.Branches() {
+		share := emptyBatchLike(batch)
+		if router != nil {
+			router.Share(share, batch, choices, branch)
+		}
+
+		for i := 0; router == nil && i < batch.Len(); i++ {
+			if choices == nil || choices[i] == branch {
+				share.AppendFrom(batch, i)
 			}
 		}
 
-		for _, share := range takers {
-			share.AppendFrom(batch, i)
-			share.Read++
-		}
+		share.Read = share.Len()
+		shares = append(shares, share)
 	}
 
 	return shares
+}
+
+// chooseBranches removes the messages that a switch refuses, and returns the branch of each other one, or -1.
+// It returns nil for a fanout. router may be nil.
+func (p *partitionPreview) chooseBranches(batch *message.Batch, output *route.Endpoint, router *changes.Router, place stepPlace) (choices []int) {
+	chooser, ok := output.Config.(route.Chooser)
+	if !ok {
+		return nil
+	}
+
+	choose := chooser.Choose
+	if router.IsSwitch() {
+		choose = router.Choose
+	}
+
+	var refused []int
+	for i := range batch.Len() {
+		chosen, err := choose(batch, i)
+		if err != nil {
+			p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, p.refusal(place.dlq, output.Type, err))
+			refused = append(refused, i)
+			continue
+		}
+
+		if choices = append(choices, chosen); chosen < 0 && !router.Removes(batch, i) {
+			p.addResult(batch.Msg(i).Ordinal, actors.StepOutput, Result{Outcome: Filtered, By: output.Type, Reason: "no case matches"})
+		}
+	}
+
+	batch.DropRows(refused)
+	return choices
 }
 
 func emptyBatchLike(batch *message.Batch) *message.Batch {

@@ -25,6 +25,14 @@ const testedRoutes = `routes:
     input:
       static: x
       steps: [{lookup: {into: user, from: {http: {url: "http://127.0.0.1:1"}}}}]
+  relayed:
+    input: {kafka: {url: "127.0.0.1:1", topic: changes}}
+    output:
+      switch:
+        when: [{if: tenant == 1, to: {name: first, sqlx: {url: "sqlite://a.db", table: a, columns: auto, key: id, operation: postgres.operation}}}]
+        default: {name: others, file: {path: others.jsonl}}
+  captured:
+    input: {postgres_cdc: {url: "postgres://127.0.0.1:1/shop", publication: shop}, steps: [change_columns]}
 `
 
 func TestRouteTestsCompareRecordsWithoutServers(t *testing.T) {
@@ -55,6 +63,8 @@ func TestRouteTestsCompareRecordsWithoutServers(t *testing.T) {
 		{`enriched, given: [{id: 1}], expect: [], skip: [filter]`, 3, `no step "filter"`},
 		{`plain, given: [{id: 1}], expct: []`, 3, `did you mean "expect"`},
 		{`plain, given: [], expect: []`, 3, "needs records in given"},
+		{`relayed, given: [{$payload: {id: 1, tenant: 2}, $metadata: {postgres.operation: update}}], expect: {first: [{id: 1, tenant: }], others: [{id: 1, tenant: 2}]}`, 0, "ok"},
+		{`captured, given: [{id: 1}], expect: [{id: 1}], skip: [change_columns]`, 0, "deletes aren't tested"},
 		{`other, given: [x], expect: []`, 3, "one of plain, cells, enriched"},
 	} {
 		r := mqbctl(t, "", "test", writeFile(t, "r.yaml", testedRoutes+"tests:\n  - {route: "+c.test+"}\n"))
