@@ -91,6 +91,10 @@ func (l *changeLogger) logChange(b *message.Batch, i int) error {
 		return nil
 	}
 
+	if !hasOldValues(row) {
+		return errors.New("the update changed the key, but a step has lost its old value (keep the key as a top-level field)")
+	}
+
 	l.ids.begin(b, i)
 	for part, op := range [...]message.Op{message.OpDelete, message.OpUpdate} {
 		if err := l.appendRow(b, i, op); err != nil {
@@ -101,6 +105,16 @@ func (l *changeLogger) logChange(b *message.Batch, i int) error {
 	}
 
 	return nil
+}
+
+func hasOldValues(row message.Row) bool {
+	for column := range row.Table.Columns {
+		if _, ok := row.Before(column); ok {
+			return true
+		}
+	}
+
+	return false
 }
 
 var errNotCaptured = errors.New("the record isn't a row with a version (use this step in the route that captures the changes)")

@@ -31,6 +31,10 @@ func TestChangeColumnsMakeARowOfEachChange(t *testing.T) {
 		},
 		{message.OpUpdate, `{"id":1}`, `bad: change_columns: the update lacks`, func(b *message.Batch) { b.NoteUnchanged(1) }},
 		{message.OpRead, `{"id":1}`, `bad: change_columns: the record isn't`, func(b *message.Batch) { b.AddText("mysql.operation", "delete") }},
+		{
+			message.OpUpdate, `{"a":{"id":2}}`, `bad: change_columns: the update changed the key`,
+			func(b *message.Batch) { b.NoteBefore(0, []byte("1")); b.SetTable(0, loggedTable.Project(nil)) },
+		},
 		{message.OpInsert, `{"_version":1}`, `bad: change_columns: the row already has`, nil},
 	} {
 		b := message.NewBatch()
