@@ -68,6 +68,14 @@ func (c *Config) NoteKey(key string) { c.keys = append(c.keys, key) }
 // NoteEmptyKey implements route.EmptyKeyNoter.
 func (c *Config) NoteEmptyKey(key string, isVariable bool) {
 	c.hasBareNull = c.hasBareNull || key == "zero_dates" && !isVariable
+
+	// Validate refuses an empty rule. Without any, the target would get all values.
+	switch key {
+	case "where":
+		c.Where = []string{""}
+	case "mask":
+		c.Mask = []string{""}
+	}
 }
 
 var keysBySide = map[route.Side][]string{

@@ -57,7 +57,23 @@ func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Pla
 	}
 
 	ofCascades, err := s.warnOfRuledCascades(ctx, all, tables)
-	return append(problems, ofCascades...), err
+	return slices.Concat(problems, ofCascades, added.CheckHashedKeys(tables), warnOfKeptTables(added, known, placements)), err
+}
+
+// warnOfKeptTables names the tables that new rules match, but that no copy will replace.
+func warnOfKeptTables(added rules.Set, known *state, placements []db.Placement) (problems db.Problems) {
+	kept := known.knownVersions()
+	for _, placement := range placements {
+		delete(kept, placement.From.ID)
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(kept)) {
+		binding := added.Bind(kept[id])
+		problems.Warn(binding.IsMasked() || binding.IsFiltered(), kept[id].Name.String()+" is no longer synced, so new rules don't change the rows that the target has kept",
+			"-- Drop it in the target, unless another table has got its name.")
+	}
+
+	return problems
 }
 
 func (s *Sync) warnOfRules(all rules.Set, tables []*db.Table) (problems db.Problems) {

@@ -62,6 +62,7 @@ func (b *Binding) addFilter(rule *Rule) {
 			"-- Change the text of the filter, if only by parentheses. It then means the present names.")
 	}
 
+	b.checkLiterals(rule)
 	b.filters = append(b.filters, filter)
 }
 

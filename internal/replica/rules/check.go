@@ -3,6 +3,7 @@ package rules
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
 )
@@ -35,6 +36,50 @@ func (s Set) CheckOverruled(given Set, table *db.Table) (problems db.Problems) {
 	}
 
 	return problems
+}
+
+// CheckHashedKeys warns of the hashed columns that others may refer to.
+func (s Set) CheckHashedKeys(tables []*db.Table) (problems db.Problems) {
+	for _, rule := range s.Active() {
+		hashesKey := func(table *db.Table) bool {
+			return rule.Action == actionHash && rule.matches(table) && slices.ContainsFunc(rule.findColumns("", table), s.Bind(table).isUnique)
+		}
+
+		problems.Warn(slices.ContainsFunc(tables, hashesKey), fmt.Sprintf("%s hides a key or a unique column, but doesn't follow foreign keys", rule),
+			"-- If other columns refer to it, mask them with hash too. Otherwise they keep its values, and joins break.")
+	}
+
+	return problems
+}
+
+// checkShadows returns the problems of tables such as _users_gho, which an online migration fills under new names
+// of columns.
+func (s Set) checkShadows(tables, originals []*db.Table) (problems db.Problems) {
+	for _, table := range tables {
+		name := table.Name.Table
+		if !strings.HasPrefix(name, "_") {
+			continue
+		}
+
+		isShadowed := func(original *db.Table) bool {
+			return strings.Contains(name, "_"+original.Name.Table+"_") && s.countMatches(table) < (Set{Rules: s.Active()}).countMatches(original)
+		}
+
+		problems.Add(slices.ContainsFunc(originals, isShadowed), table.Name.String()+" looks like the table of an online migration, and has fewer rules than its original",
+			"-- Give it the same rules, or leave it out with --exclude-tables '"+name+"'.")
+	}
+
+	return problems
+}
+
+func (s Set) countMatches(table *db.Table) (count int) {
+	for _, rule := range s.Rules {
+		if rule.matches(table) {
+			count++
+		}
+	}
+
+	return count
 }
 
 // CheckDerived returns a problem for each column without a rule that may be computed from a masked one.
@@ -93,7 +138,7 @@ func (s Set) CheckCopies(tables, originals []*db.Table) (problems db.Problems) {
 		problems = append(problems, found...)
 	}
 
-	return problems
+	return append(problems, s.checkShadows(tables, originals)...)
 }
 
 func (s Set) checkNamesake(problems *db.Problems, table *db.Table, i int, masked string) {

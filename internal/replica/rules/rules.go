@@ -86,7 +86,12 @@ func (s Settings) IsEmpty() bool { return len(s.Where)+len(s.Masks) == 0 }
 
 // Parse returns the rules, or their first mistake. It ignores the key.
 func (s Settings) Parse() (parsed Set, err error) {
-	for i, text := range slices.Concat(s.Where, s.Masks) {
+	texts := slices.Clone(s.Where)
+	for _, list := range s.Masks { // an empty one is a mistake, such as a variable that isn't set
+		texts = append(texts, strings.Split(list, ",")...)
+	}
+
+	for i, text := range texts {
 		parse := parseMask
 		if i < len(s.Where) {
 			parse = parseFilter
@@ -113,7 +118,7 @@ func parseMask(text string) (*Rule, error) {
 
 	dot := strings.LastIndexByte(name, '.')
 	if dot < 1 || dot == len(name)-1 || !slices.Contains([]string{actionHash, actionNull, actionKeep}, action) {
-		return nil, fmt.Errorf("the mask of %s must have the form table.column=hash, =null or =keep", name)
+		return nil, fmt.Errorf("the mask of %q must have the form table.column=hash, =null or =keep", name)
 	}
 
 	return &Rule{Table: name[:dot], Column: name[dot+1:], Action: action}, nil

@@ -119,6 +119,28 @@ func TestErrorsQuoteNoMaskedValue(t *testing.T) {
 	}
 }
 
+func TestLiteralsMustFitTheirColumns(t *testing.T) {
+	for where, want := range map[string]int{
+		`n != true`: 1, `n != "8"`: 1, `n not in ['8']`: 1, `n > 1 and code == false`: 1, `n != 8 and code != 8`: 0, `code == "n != true"`: 0,
+	} {
+		if got := newTestEditor(t, "t: "+where).Problems; len(got) != want {
+			t.Errorf("%s: %v", where, got)
+		}
+	}
+}
+
+func TestTheTableOfAnOnlineMigrationNeedsRules(t *testing.T) {
+	users, shadow := namedTable(db.Name{Table: "users"}), namedTable(db.Name{Table: "_users_gho"})
+	users.Columns, shadow.Columns = []db.Column{*namedColumn("email")}, []db.Column{*namedColumn("contact")}
+
+	for masks, want := range map[string]int{"users.email=null": 1, "users.email=null,*.contact=null": 0} {
+		set, err := Settings{Masks: []string{masks}}.Parse()
+		if got := set.CheckCopies([]*db.Table{shadow}, []*db.Table{users}); len(got) != want || err != nil {
+			t.Errorf("%s: %v, %v", masks, got, err)
+		}
+	}
+}
+
 func TestMistakesAreRefused(t *testing.T) {
 	for want, settings := range map[string]Settings{
 		"needs a table":  {Where: []string{"tenant == 7"}},
