@@ -57,7 +57,7 @@ func (t *transform) transformChange(dst []byte, b *message.Batch, i int) ([]byte
 			b.NoteCleared(i, m.cleared)
 		}
 
-		return out, nil
+		return t.dropPlaceholders(out, len(dst), b, i), nil
 	}
 
 	if !changes.IsPartial(t.path, b, i) {

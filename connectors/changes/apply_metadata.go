@@ -90,6 +90,12 @@ func (r *Reader) readMetadata(batch *message.Batch, i int) error {
 			return fmt.Errorf("metadata %s is %.80q, not a JSON array of names (pass it on unchanged)", r.metadata.unchanged, names)
 		}
 
+		for _, name := range r.edit.Omitted {
+			if bytes.Equal(member(batch.Payload(i), name), jsonNull) { // from a step before the broker
+				r.edit.Unchanged = append(r.edit.Unchanged, name)
+			}
+		}
+
 		r.warnOfLongKey(batch, i)
 
 		return r.readOldKey(batch, i)

@@ -90,15 +90,25 @@ func (e *evidence) restoreKeyAfterBroker() (hasKey bool) {
 		return false
 	}
 
-	hasKey = true
+	renamed := slices.Clone(newKey) // the values of the columns that got another name before the broker
 	e.editFields(e.old, 0, func(field string, value []byte) []byte {
-		at, isKey := slices.Index(columns, field), e.isKeyField(field) && !e.isIndependent(fieldPart(field))
-		if source := e.sourceOf(fieldPart(field)); at < 0 && !source.IsComputed {
-			at = slices.IndexFunc(columns, func(column string) bool { return slices.Contains(source.Fields, column) })
+		if at := e.findCopied(columns, field); at >= 0 {
+			renamed[at] = nil
 		}
 
+		return value
+	})
+
+	hasKey = true
+	e.editFields(e.old, 0, func(field string, value []byte) []byte {
+		at, isKey := e.findCopied(columns, field), e.isKeyField(field) && !e.isIndependent(fieldPart(field))
 		if at < 0 && isKey && len(columns) == 1 {
 			at = 0
+		} else if at < 0 && !e.isIndependent(fieldPart(field)) { // the step may compute the key from it
+			at = slices.IndexFunc(renamed, func(other json.RawMessage) bool { return bytes.Equal(other, value) })
+			if slices.ContainsFunc(renamed[at+1:], func(other json.RawMessage) bool { return bytes.Equal(other, value) }) {
+				at = -1 // a guess could delete another row
+			}
 		}
 
 		if at >= 0 && bytes.Equal(value, newKey[at]) {
@@ -111,6 +121,16 @@ func (e *evidence) restoreKeyAfterBroker() (hasKey bool) {
 	})
 
 	return hasKey
+}
+
+// findCopied returns the column that a field is a copy of, or -1.
+func (e *evidence) findCopied(columns []string, field string) int {
+	at := slices.Index(columns, field)
+	if source := e.sourceOf(fieldPart(field)); at < 0 && !source.IsComputed {
+		at = slices.IndexFunc(columns, func(column string) bool { return slices.Contains(source.Fields, column) })
+	}
+
+	return at
 }
 
 // clearValues leaves the old row only what a delete needs. The row may never have matched, and some outputs

@@ -99,7 +99,12 @@ func (e *rowEncoder) appendReplacing(dst []byte, batch *message.Batch, i int, ro
 		}
 	}
 
-	return e.appendFound(dst, row)
+	dst, err := e.appendFound(dst, row)
+	if err != nil && problem != nil {
+		err = fmt.Errorf("%w; also, %v", err, problem)
+	}
+
+	return dst, err
 }
 
 func (w *writer) warnOfProblem(problem error) {
