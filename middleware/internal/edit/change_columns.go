@@ -107,16 +107,6 @@ func (l *changeLogger) logChange(b *message.Batch, i int) error {
 	return nil
 }
 
-func hasOldValues(row message.Row) bool {
-	for column := range row.Table.Columns {
-		if _, ok := row.Before(column); ok {
-			return true
-		}
-	}
-
-	return false
-}
-
 var errNotCaptured = errors.New("the record isn't a row with a version (use this step in the route that captures the changes)")
 
 // checkChange refuses a message from which a reader would get a wrong current row.

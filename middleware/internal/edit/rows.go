@@ -169,7 +169,7 @@ func (e *rowEditor) describe(r *record, result []byte) (hasNewKey bool) {
 // again, so that none keeps a value that the step hides.
 func (e *rowEditor) rowAfter(r *record, result []byte) (message.Row, *plan) {
 	row := r.batch.Row(r.index)
-	hasOld := row.HasNotes() && row.Op == message.OpUpdate && hasOldValues(row)
+	hasOld := row.HasNotes() && row.Op == message.OpUpdate && (hasOldValues(row) || row.KeyChanged())
 	p := e.forRow(r.plan, r.found, hasOld)
 	if !row.HasNotes() {
 		return message.Row{Table: p.table, Op: row.Op}, p
@@ -213,7 +213,7 @@ func hasOldValues(row message.Row) bool {
 		}
 	}
 
-	return row.KeyChanged()
+	return false
 }
 
 // editOldRow applies the operation to the row as it was before an update.
