@@ -6,16 +6,16 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 )
 
 // Aside follows the orders of an operator during one run, and describes the record at which it stops (see
-// internal/aside). Ordinary runs have none.
+// actors/aside). Ordinary runs have none.
 //
 // A message is taken out before its step, and not after the refusal. With on_error: stop, a step leaves the
 // messages after a bad one unprocessed, and they would reach the output as they are.

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
 	"github.com/mqbridge/mqb/message"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/mqbridge/mqb/internal/aside"
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/lease"
 )
 

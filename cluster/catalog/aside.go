@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/cluster/dlq"
-	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"

@@ -1,8 +1,8 @@
 package dlq
 
 import (
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
-	"github.com/mqbridge/mqb/internal/aside"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
