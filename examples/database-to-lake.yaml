@@ -2,12 +2,12 @@
 #
 #   CREATE PUBLICATION shop FOR TABLE users, orders;
 #   ALTER TABLE users REPLICA IDENTITY FULL; ALTER TABLE orders REPLICA IDENTITY FULL;
-#   DATABASE_URL=postgres://user:password@host/db LAKE='s3://lake/shop?region=eu-west-1' mqbctl run --follow examples/database-to-lake.yaml
+#   DATABASE_URL=postgres://user:password@host/db BUCKET='s3://lake/shop?region=eu-west-1' mqbctl run --follow examples/database-to-lake.yaml
 routes:
   lake:
     input:
       postgres_cdc: {url: "${DATABASE_URL}", publication: shop, slot_name: lake, consume: capture_all}
     output:
-      object_store: {url: "${LAKE}", format: parquet, folders: ["source_table=metadata:postgres.table"]}
+      object_store: {url: "${BUCKET}", format: parquet, folders: ["source_table=metadata:postgres.table"]}
       steps: [change_columns]
     required_delivery: exactly-once

@@ -139,7 +139,7 @@ func checkLakeRecipe(r recipe) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, first := range []string{recipeShop, "UPDATE users SET id = 'bob'", "TRUNCATE orders"} {
 		r.exec(first + drawOrderChanges(random))
-		r.run("LAKE=" + store.URL(bucket+"/shop"))
+		r.run("BUCKET=" + store.URL(bucket+"/shop"))
 		r.expect(r.askDuckDB(current), r.query("SELECT * FROM orders"))
 	}
 
