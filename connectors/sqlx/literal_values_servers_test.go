@@ -106,7 +106,7 @@ func TestTablesThatCannotKeepThePromiseAreRefusedAtTheStart(t *testing.T) {
 		"CREATE UNIQUE INDEX `t_key` ON `t` (`id`)":  {"MariaDB", "id int", sqlx.Config{Table: "t", Columns: "auto", Key: []string{"id"}}},
 		"Unknown column 'id'":                        {"MariaDB", "a int", sqlx.Config{InsertQuery: insert}},
 		"has no column payload (set columns: auto":   {"MariaDB", "a int", sqlx.Config{Table: "t"}},
-		`"nowhere": no such table (correct its name`: {"SQLite", "a int", sqlx.Config{Table: "nowhere", Columns: "auto"}},
+		`"nowhere": no such table (create the table`: {"SQLite", "a int", sqlx.Config{Table: "nowhere", Columns: "auto"}},
 		"create a unique index on exactly":           {"SQLite", "id int", sqlx.Config{InsertQuery: insert + " ON CONFLICT (id) DO NOTHING"}},
 		`CREATE UNIQUE INDEX "t_key" ON "t" ("id")`:  {"SQLite", "id int); CREATE UNIQUE INDEX x ON t (id) WHERE id > 5; -- (", sqlx.Config{Table: "t", Columns: "auto", Key: []string{"id"}}},
 		"no column named id":                         {"SQLite", "a int", sqlx.Config{InsertQuery: insert}},

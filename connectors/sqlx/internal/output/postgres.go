@@ -111,7 +111,7 @@ func (o *Postgres) errorHint(err error) string {
 	switch postgres.Code(err) {
 	case postgres.CodeUndefinedTable:
 		if o.wholePayload() {
-			return "correct its name, create it with copy --create, or set auto_create_table: true for a table of whole payloads"
+			return "create the table with a column payload, correct its name, or use copy --create or auto_create_table"
 		}
 
 		return "create the table, or correct its name"

@@ -268,7 +268,7 @@ func (s *literalSink) readPlan(ctx context.Context, conn *sql.Conn) (*literalPla
 	case errors.Is(err, dialect.ErrNoTable):
 		hint := "create the table, or correct its name"
 		if s.Config.InsertQuery == "" {
-			hint = "correct its name, create it with copy --create, or set auto_create_table"
+			hint = "create the table, correct its name, or use copy --create or auto_create_table"
 		}
 
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %s: %w", s.Spec.Name, s.Dialect, op, err), hint)

@@ -252,7 +252,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 	case errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable:
 		return nil, nil
 	case errors.Is(err, dialect.ErrNoTable):
-		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %s: %w", s.Spec.Name, op, err), "correct its name, create it with copy --create, or set auto_create_table")
+		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %s: %w", s.Spec.Name, op, err), "create the table, correct its name, or use copy --create or auto_create_table")
 	case err != nil:
 		return nil, s.WrapError(op, err)
 	}
