@@ -104,6 +104,7 @@ If DST is one file, the files of a pattern are read in the order of their names.
 
 --query copies the result of a SELECT, in a read-only transaction. It needs no table or
 cursor_column. To resume, the query runs again, and must begin with the same rows.
+With --query, --memory is 48MiB unless you set it.
 
 --overwrite replaces a file only when the new one is complete. After a failure, the old
 file is unchanged, and the next copy starts at the beginning.
@@ -156,7 +157,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 			}
 
 			if cmd.Flags().Changed("query") {
-				if err := o.addQuery(); err != nil {
+				if err := o.addQuery(cmd.Flags()); err != nil {
 					return err
 				}
 			}

@@ -5,12 +5,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/route"
 )
 
+// queryMemory is the default of --memory with --query. One stream needs little, and a long one would fill a
+// larger limit with garbage and with rows that it has read ahead.
+const queryMemory = "48MiB"
+
 // addQuery puts --query into SRC. So it is part of the copy's id, and another query never resumes this one.
-func (o *copyOptions) addQuery() error {
+func (o *copyOptions) addQuery(flags *pflag.FlagSet) error {
 	scheme, _, _ := strings.Cut(strings.ToLower(o.from), ":")
 	switch {
 	case strings.TrimSpace(o.query) == "":
@@ -28,5 +34,9 @@ func (o *copyOptions) addQuery() error {
 	}
 
 	o.from = address + "?query=" + strings.ReplaceAll(url.QueryEscape(o.query), "+", "%20") + rest
+	if !flags.Changed("memory") {
+		return flags.Set("memory", queryMemory)
+	}
+
 	return nil
 }
