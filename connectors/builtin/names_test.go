@@ -53,6 +53,7 @@ var otherMeanings = map[string][]string{
 	"cluster/internal/console/":          {"filter", "id"},                      // a field of a form, and a function of templates
 	"actors/steps.go":                    {"dlq"},                               // a kind of step
 	"cmd/mqbctl/internal/demo/":          {"file"},                              // the route of the demo
+	"cmd/mqbctl/internal/copycmd/query":  {"memory"},                            // a flag
 	"cmd/mqbctl/internal/synccmd/":       {"mask"},                              // a key of syncs
 }
 
