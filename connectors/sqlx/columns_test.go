@@ -203,7 +203,7 @@ func TestKeyWithoutItsUniqueIndexIsRefusedWithTheIndexToMake(t *testing.T) {
 		`no writable column "x"`:    {Table: "t", Key: []string{"x"}},
 		`no writable column "rest"`: {Table: "t", ExtraColumn: "rest"},
 		`"c" of table`:              {Table: "t", ExtraColumn: "c"},
-		"set auto_create_table":     {Table: "nowhere"},
+		"or auto_create_table":      {Table: "nowhere"},
 		`"no"."t"`:                  {Table: "no.t"},
 	} {
 		cfg.URL, cfg.Columns = url, "auto"
