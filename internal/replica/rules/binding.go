@@ -60,9 +60,12 @@ func (b *Binding) addFilter(rule *Rule) {
 			"-- Correct the filter. A text needs quotes.")
 		b.Problems.Add(len(columns) > 1, fmt.Sprintf("%s reads %s, and several columns of %s have had that name", rule, field, b.table.Name),
 			"-- Change the text of the filter, if only by parentheses. It then means the present names.")
+
+		for _, i := range columns {
+			b.checkLiterals(rule, field, i)
+		}
 	}
 
-	b.checkLiterals(rule)
 	b.filters = append(b.filters, filter)
 }
 

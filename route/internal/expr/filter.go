@@ -34,6 +34,7 @@ type Filter struct {
 	fields  []programField
 
 	reads    Origin
+	literals comparedLiterals
 	outcomes func() outcomesFunc
 }
 
@@ -51,7 +52,11 @@ func CompileFilter(expression string) (*Filter, error) {
 
 	c := expressionCompiler{source: expression, numeric: numericFields{}}
 	ast.Walk(&root, c.numeric)
-	reads := originOf(root) // before the compiler rewrites the tree
+
+	// The compiler rewrites the tree, so these come first.
+	reads, literals := originOf(root), comparedLiterals{}
+	ast.Walk(&root, literals)
+
 	eval := c.compileValue(root)
 	if c.err != nil {
 		return nil, fmt.Errorf("expression: %w", c.err)
@@ -59,7 +64,7 @@ func CompileFilter(expression string) (*Filter, error) {
 
 	return &Filter{
 		eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields,
-		reads: reads, outcomes: sync.OnceValue(func() outcomesFunc { return compileOutcomes(expression, c.numeric) }),
+		reads: reads, literals: literals, outcomes: sync.OnceValue(func() outcomesFunc { return compileOutcomes(expression, c.numeric) }),
 	}, nil
 }
 
