@@ -1,12 +1,12 @@
 package rules
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -19,11 +19,13 @@ var ErrIncomplete = errors.New("the change lacks a value that a filter reads")
 // Editor filters and masks rows. It is for one goroutine. Its errors quote no masked value.
 type Editor struct {
 	*Binding
-	hasher *hasher
+	hasher    *hasher
+	converter convert.Converter
 
 	// These are reused for each row.
 	batch   message.Batch
 	payload []byte
+	spelled []byte
 	row     db.Row
 	hashes  [][]byte
 }
@@ -40,11 +42,9 @@ func (b *Binding) NewEditor(key string) *Editor {
 // Keeps reports whether a row passes all filters.
 func (e *Editor) Keeps(row db.Row) (bool, error) {
 	for _, filter := range e.filters {
-		if err := e.setPayload(filter, row); err != nil {
+		switch isKept, err := e.match(filter, row); {
+		case errors.Is(err, ErrIncomplete):
 			return false, err
-		}
-
-		switch isKept, err := filter.filter.Match(&e.batch, 0); {
 		case err != nil:
 			if e.Masks(filter.columns...) {
 				err = errors.New("the reason is hidden, since it may quote a masked value")
@@ -59,8 +59,8 @@ func (e *Editor) Keeps(row db.Row) (bool, error) {
 	return true, nil
 }
 
-// setPayload gives a filter its fields as a route would.
-func (e *Editor) setPayload(filter boundFilter, row db.Row) error {
+// match gives a filter its fields as the payload of a message.
+func (e *Editor) match(filter boundFilter, row db.Row) (_ bool, err error) {
 	text := append(e.payload[:0], '{')
 	for n, i := range filter.columns {
 		if n > 0 {
@@ -70,15 +70,13 @@ func (e *Editor) setPayload(filter boundFilter, row db.Row) error {
 		text = append(jsontext.AppendString(text, []byte(filter.fields[n])), ':')
 		switch value := row[i]; {
 		case db.IsUnchanged(value):
-			return ErrIncomplete
+			return false, ErrIncomplete
 		case value == nil:
 			text = append(text, "null"...)
-		case e.table.Spell == nil:
-			text = append(text, value...)
-		case e.table.Columns[i].Padded: // SQL ignores these spaces too
-			text = e.table.Spell(text, i, bytes.TrimRight(value, " "))
 		default:
-			text = e.table.Spell(text, i, value)
+			if text, err = e.appendField(text, i, value); err != nil {
+				return false, fmt.Errorf("%s %w", filter.fields[n], err)
+			}
 		}
 	}
 
@@ -86,7 +84,7 @@ func (e *Editor) setPayload(filter boundFilter, row db.Row) error {
 	e.batch.Clear()
 	e.batch.Append(e.payload, 0, 0)
 
-	return nil
+	return filter.filter.Match(&e.batch, 0)
 }
 
 // Mask returns a masked row, which is valid until the next call.

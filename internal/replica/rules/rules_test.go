@@ -121,7 +121,7 @@ func TestErrorsQuoteNoMaskedValue(t *testing.T) {
 
 func TestLiteralsMustFitTheirColumns(t *testing.T) {
 	for where, want := range map[string]int{
-		`n != true`: 1, `n != "8"`: 1, `n not in ['8']`: 1, `n > 1 and code == false`: 1, `n != 8 and code != 8`: 0, `code == "n != true"`: 0,
+		`n != true`: 1, `n != "8"`: 1, `n not in ['8']`: 1, `n > 1 and code == false`: 1, `n != 8 and code != 8`: 1, `code == "n != true"`: 0,
 		`true != n`: 1, `(n) != ("8")`: 1, `n not in [7, "8", "9"]`: 1, `(n ?? 0) != true`: 1, "n != `8`": 1, `n in ["1".."9"]`: 1,
 		`n in [-1..9]`: 0, `n != null`: 0, `(n > 1) == true`: 0, `string(n) == "8"`: 0, `1 < n == true`: 0,
 	} {

@@ -2,56 +2,70 @@ package expr
 
 import (
 	"encoding/json"
-	"slices"
+	"iter"
+	"strings"
 
 	"github.com/expr-lang/expr/ast"
 )
 
-// ComparedWith returns the literals with which the filter compares a top-level field, also in lists and intervals.
-// Each is a bool, a string or a json.Number.
-func (f *Filter) ComparedWith(field string) []any { return slices.Clone(f.literals[field]) }
+// Comparisons yields the operator and the literal of each comparison of a top-level field, as if the field were on the
+// left. A literal is a bool, a string or a json.Number. The items of a list come with ==, and the ends of an interval
+// with < and >.
+func (f *Filter) Comparisons(field string) iter.Seq2[string, any] {
+	return func(yield func(string, any) bool) {
+		for _, compared := range f.literals[field] {
+			if !yield(compared.operator, compared.literal) {
+				return
+			}
+		}
+	}
+}
 
-// comparedLiterals has the results of ComparedWith.
-type comparedLiterals map[string][]any
+type comparedLiteral struct {
+	operator string
+	literal  any
+}
+
+// comparedLiterals has the comparisons of each field.
+type comparedLiterals map[string][]comparedLiteral
+
+var mirrorOperator = strings.NewReplacer("<", ">", ">", "<")
 
 // Visit implements ast.Visitor.
 func (c comparedLiterals) Visit(node *ast.Node) {
 	switch n, ok := (*node).(*ast.BinaryNode); {
-	case !ok:
-	case isComparison(n.Operator):
-		c.add(n.Left, n.Right)
-		c.add(n.Right, n.Left)
-	case n.Operator == "in":
-		for _, item := range itemsOf(n.Right) {
-			c.add(n.Left, item)
+	case ok && isComparison(n.Operator):
+		c.add(n.Left, n.Operator, n.Right)
+		c.add(n.Right, mirrorOperator.Replace(n.Operator), n.Left)
+	case ok && n.Operator == "in":
+		c.addItems(n.Left, n.Right)
+	}
+}
+
+func (c comparedLiterals) addItems(field, items ast.Node) {
+	switch n := items.(type) {
+	case *ast.ArrayNode:
+		for _, item := range n.Nodes {
+			c.add(field, "==", item)
+		}
+	case *ast.CallNode:
+		if calleeName(n) == "interval" {
+			c.add(field, ">", n.Arguments[1])
+			c.add(field, "<", n.Arguments[2])
 		}
 	}
 }
 
-func (c comparedLiterals) add(field, other ast.Node) {
+func (c comparedLiterals) add(field ast.Node, operator string, other ast.Node) {
 	if choice, ok := field.(*ast.BinaryNode); ok && choice.Operator == "??" {
-		c.add(choice.Left, other)
-		c.add(choice.Right, other)
+		c.add(choice.Left, operator, other)
+		c.add(choice.Right, operator, other)
 	}
 
 	names, _ := memberNames(field)
 	if literal := literalOf(other); literal != nil && len(names) == 1 {
-		c[names[0]] = append(c[names[0]], literal)
+		c[names[0]] = append(c[names[0]], comparedLiteral{operator, literal})
 	}
-}
-
-// itemsOf returns the items of a list, or the ends of an interval.
-func itemsOf(node ast.Node) []ast.Node {
-	switch n := node.(type) {
-	case *ast.ArrayNode:
-		return n.Nodes
-	case *ast.CallNode:
-		if calleeName(n) == "interval" {
-			return n.Arguments[1:]
-		}
-	}
-
-	return nil
 }
 
 // literalOf returns nil for null, and for a value that is computed.
