@@ -37,7 +37,8 @@ type FilterConfig struct {
 // Summary implements route.Summarizer.
 func (*FilterConfig) Summary() string {
 	return "Keeps the messages for which an expression is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
-		"If you compare a field with a number, strings such as `\"150\"` count as numbers. A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +
+		"If you compare a field with a number, strings such as `\"150\"` count as numbers. To compare them with a list or a negative number, use `number()`, as in `number(id) in [1, 2]`. " +
+		"A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +
 		"The payload must be a JSON object, unless the expression reads only metadata. If the output applies changes by key, a row that stops matching is deleted there.\n\n" + expressionHelp
 }
 
