@@ -46,7 +46,7 @@ func (e *rewordedError) Error() string {
 
 // listHints returns the hints of err and its causes, in the order in which its text has them.
 func listHints(err error) (hints []string) {
-	switch err := err.(type) {
+	switch err := err.(type) { //nolint:errorlint // this function walks the causes itself
 	case *Error:
 		if hints = listHints(err.Err); err.Hint != "" {
 			hints = append(hints, err.Hint)
