@@ -164,7 +164,9 @@ func drawOrderChanges(random *rand.Rand) string {
 func checkSearchRecipe(r recipe) {
 	search := "http://" + harness.Meilisearch(r.t).Addr
 	r.exec(`CREATE TABLE books (id int PRIMARY KEY, sold int, body text); ALTER TABLE books ALTER body SET STORAGE EXTERNAL;
-		INSERT INTO books VALUES (1, 0, repeat('x', 9000)), (2, 0, ''); CREATE PUBLICATION books FOR TABLE books`)
+		INSERT INTO books VALUES (3, 0, ''); CREATE PUBLICATION books FOR TABLE books`)
+	r.run("SEARCH=" + search)
+	r.exec("TRUNCATE books; INSERT INTO books VALUES (1, 0, repeat('x', 9000)), (2, 0, '')")
 	r.run("SEARCH=" + search)
 	r.exec("UPDATE books SET sold = 5; DELETE FROM books WHERE id = 2")
 	r.run("SEARCH=" + search)
