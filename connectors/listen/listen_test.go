@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -127,6 +128,29 @@ func TestARouteThatChangesUnderLoadAnswersEveryRequest(t *testing.T) {
 
 	stop.Store(true)
 	clients.Wait()
+}
+
+// Hazard: the first path of a route opens the port, and a client that has waited for that is refused at the second.
+func TestAllPathsOfAStartingRouteWaitForItsRun(t *testing.T) {
+	t.Parallel()
+	e := endpoint(t, "r", "/a")
+	t.Cleanup(Reserve(e, "/a", "/b"))
+	t.Cleanup(Reserve(e, "/stopped"))
+	opened := attach(t, e, answer("a")).mount.port
+
+	// This request has found its mount before the run attaches there.
+	request, response := httptest.NewRequest(http.MethodGet, "/b", nil), httptest.NewRecorder()
+	early := opened.findMount(request)
+
+	e.Path = "/b"
+	attach(t, e, answer("b"))
+	if early.serve(response, request); response.Body.String() != "b" {
+		t.Errorf("got %d %s", response.Code, response.Body)
+	}
+
+	if stopped := opened.findMount(httptest.NewRequest(http.MethodGet, "/stopped", nil)); stopped.state.Load().handler == nil {
+		t.Error("the requests of another route wait too")
+	}
 }
 
 // Hazard: a route that is starting answers 404, and senders don't retry that.

@@ -119,13 +119,29 @@ func (ports *portTable) openMount(e *Endpoint) (*mount, error) {
 	return m, nil
 }
 
+// ensureMount also mounts the paths that were reserved together with that of the endpoint. A run attaches them one by
+// one, and the first opens the port. A client that has waited for the port would get 503 from the others.
 func (p *port) ensureMount(e *Endpoint) *mount {
 	at := pattern{method: e.Method, path: e.Path}
-	if p.mounts[at] == nil {
-		p.mounts[at] = &mount{port: p, at: at}
-		p.mounts[at].awaitRun(e.Wait, make(chan struct{}))
-		p.publishMounts()
+	if m := p.mounts[at]; m != nil {
+		return m
 	}
+
+	paths := []string{e.Path}
+	for r := range p.owner.reserved {
+		if r.address == p.address && r.method == e.Method && slices.Contains(r.paths, e.Path) {
+			paths = append(paths, r.paths...)
+		}
+	}
+
+	for _, path := range paths {
+		if next := (pattern{method: e.Method, path: path}); p.mounts[next] == nil {
+			p.mounts[next] = &mount{port: p, at: next}
+			p.mounts[next].awaitRun(e.Wait, make(chan struct{}))
+		}
+	}
+
+	p.publishMounts()
 
 	return p.mounts[at]
 }
