@@ -141,7 +141,8 @@ func TestNewNodesTakeTheBusyRoutesAndANewLeaderLeavesThem(t *testing.T) {
 			t.Errorf("the work could use %d nodes", wanted)
 		}
 
-		for _, name := range []string{"n2", "n3", "n4"} {
+		newNodes := []string{"n2", "n3", "n4"}
+		for _, name := range newNodes {
 			cluster.startMeasured(name)
 		}
 
@@ -152,8 +153,11 @@ func TestNewNodesTakeTheBusyRoutesAndANewLeaderLeavesThem(t *testing.T) {
 
 			return nil
 		})
+
+		// The new nodes register at the same time, so any of them may settle first.
+		const firstMove = "busy0/0: moved: from n1 to %[1]s: n1 had 4 partitions that work and a load of 100%%, and %[1]s had no work"
 		if !slices.ContainsFunc(first.Events().After(nil), func(event events.Event) bool {
-			return event.Summary() == "busy0/0: moved: from n1 to n2: n1 had 4 partitions that work and a load of 100%, and n2 had no work"
+			return slices.ContainsFunc(newNodes, func(node string) bool { return event.Summary() == fmt.Sprintf(firstMove, node) })
 		}) {
 			t.Errorf("no event says why: %+v", first.Events().After(nil))
 		}
