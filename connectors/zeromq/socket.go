@@ -57,6 +57,7 @@ type socket struct {
 // peer is a connection after its handshake.
 type peer struct {
 	net.Conn
+	socket  *socket
 	sending sync.Mutex
 	asking  sync.Mutex // held during a request
 	// answers has the reply to a request. Only one is on its way.
@@ -198,7 +199,7 @@ func (s *socket) serve(conn net.Conn) error {
 		return err
 	}
 
-	p := &peer{Conn: conn, answers: make(chan [][]byte, 1)}
+	p := &peer{Conn: conn, socket: s, answers: make(chan [][]byte, 1)}
 	if s.kind == kindSub {
 		if err := p.send(appendFrame(nil, 0, append([]byte{1}, s.config.Topic...))); err != nil {
 			return err
@@ -234,11 +235,21 @@ func (s *socket) serve(conn net.Conn) error {
 	}
 }
 
+// Close takes the peer out of turn at once. Its reader notices the end later, and a retry could pick the peer before that.
+func (p *peer) Close() error {
+	p.socket.remove(p)
+	return p.Conn.Close()
+}
+
 func (s *socket) forget(p *peer) {
+	s.remove(p)
+	close(p.answers)
+}
+
+func (s *socket) remove(p *peer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.peers = slices.DeleteFunc(s.peers, func(other *peer) bool { return other == p })
-	close(p.answers)
 }
 
 func (s *socket) handleCommand(p *peer, command []byte) error {
