@@ -32,6 +32,7 @@ type store struct {
 	endpoint, bucket string
 	client           *rest.Client
 	tokens           *tokenCache // nil for anonymous requests
+	pacer            pacer
 }
 
 // Parse reads a gs:// URL.

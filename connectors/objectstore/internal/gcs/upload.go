@@ -25,8 +25,10 @@ func (s *store) Put(ctx context.Context, u blob.Upload) error { return rest.Put(
 func (s *store) Probe(ctx context.Context) error { return rest.Probe(ctx, s, s.at.Folder()) }
 
 func (s *store) Delete(ctx context.Context, key string) error {
-	_, err := s.call(ctx, request{method: http.MethodDelete, path: s.objectPath(key)}, nil)
-	return err
+	return s.pacer.change(ctx, key, func() error {
+		_, err := s.call(ctx, request{method: http.MethodDelete, path: s.objectPath(key)}, nil)
+		return err
+	})
 }
 
 // newUpload returns the first request of an upload. Its body describes the object, with a checksum that the
@@ -64,13 +66,15 @@ func (s *store) PutWhole(ctx context.Context, u blob.Upload) error {
 	}
 	r.header.Set("Content-Type", "multipart/related; boundary="+boundary)
 
-	answer, err := s.send(ctx, r)
-	if err != nil {
-		return err
-	}
+	return s.pacer.change(ctx, u.Key, func() error {
+		answer, err := s.send(ctx, r)
+		if err != nil {
+			return err
+		}
 
-	defer answer.Body.Close()
-	return checkCreated(answer, u)
+		defer answer.Body.Close()
+		return checkCreated(answer, u)
+	})
 }
 
 func checkCreated(answer *http.Response, u blob.Upload) error {
@@ -85,6 +89,10 @@ func checkCreated(answer *http.Response, u blob.Upload) error {
 
 // PutChunks makes a resumable upload. An unfinished one is invisible, and expires after a week.
 func (s *store) PutChunks(ctx context.Context, u blob.Upload, chunkSize int64) error {
+	return s.pacer.change(ctx, u.Key, func() error { return s.sendChunks(ctx, u, chunkSize) })
+}
+
+func (s *store) sendChunks(ctx context.Context, u blob.Upload, chunkSize int64) error {
 	start, err := s.newUpload(u, "resumable")
 	if err != nil {
 		return err

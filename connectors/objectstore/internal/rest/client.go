@@ -28,6 +28,9 @@ const (
 	attempts      = 3
 )
 
+// RatePeriod is the time in which a store counts requests against its limits. Only tests change it.
+var RatePeriod = time.Second
+
 // Client sends requests within the access rules. It follows no redirects.
 type Client struct{ watched watchdog.Watchdog }
 
@@ -102,7 +105,12 @@ func Retry[T any](ctx context.Context, send func() (T, error)) (T, error) {
 			return result, err
 		}
 
-		if ended := wait.Sleep(ctx, pause.NextBackOff()); ended != nil {
+		delay := pause.NextBackOff()
+		if AnswerOf(err).Status == http.StatusTooManyRequests {
+			delay += RatePeriod
+		}
+
+		if ended := wait.Sleep(ctx, delay); ended != nil {
 			return result, err
 		}
 	}
