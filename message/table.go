@@ -75,6 +75,10 @@ type Column struct {
 	Spelling Spelling
 	// Notation says how a SpellingCell writes numbers and dates. nil means a decimal point and ISO 8601.
 	Notation *Notation
+	// Unit is set if the numbers of the column stand for times, such as a duration in microseconds.
+	Unit Unit
+	// InUTC means that a Time is in UTC, although its values have no offset.
+	InUTC bool
 
 	origin int // 1 + the index in the input's table, or 0 if this is that table
 }

@@ -53,6 +53,8 @@ type storedColumn struct {
 	Spelling message.Spelling  `json:"spelling,omitempty"`
 	Notation *message.Notation `json:"notation,omitempty"`
 	Nested   *storedNested     `json:"nested,omitempty"`
+	Unit     message.Unit      `json:"unit,omitzero"`
+	InUTC    bool              `json:"in_utc,omitempty"`
 }
 
 type storedNested struct {
@@ -90,7 +92,10 @@ func storeColumn(c *message.Column) *storedColumn {
 		return nil
 	}
 
-	return &storedColumn{c.Name, c.Type, c.Size, c.Scale, c.Unsigned, c.Padded, c.Nullable, c.Labels, storeColumn(c.Element), c.Native, c.Spelling, c.Notation, storeNested(c.Nested)}
+	return &storedColumn{
+		c.Name, c.Type, c.Size, c.Scale, c.Unsigned, c.Padded, c.Nullable, c.Labels, storeColumn(c.Element), c.Native, c.Spelling, c.Notation,
+		storeNested(c.Nested), c.Unit, c.InUTC,
+	}
 }
 
 func (c *storedColumn) restore() *message.Column {
@@ -101,6 +106,7 @@ func (c *storedColumn) restore() *message.Column {
 	return &message.Column{
 		Name: c.Name, Type: c.Type, Size: c.Size, Scale: c.Scale, Unsigned: c.Unsigned, Padded: c.Padded, Nullable: c.Nullable,
 		Labels: c.Labels, Element: c.Element.restore(), Native: c.Native, Spelling: c.Spelling, Notation: c.Notation, Nested: c.Nested.restore(),
+		Unit: c.Unit, InUTC: c.InUTC,
 	}
 }
 

@@ -71,7 +71,7 @@ func (v Value) Element() *message.Column {
 		return v.From
 	}
 
-	return nil
+	return countedElement(v.From)
 }
 
 var jsonNull = []byte("null")
@@ -145,6 +145,7 @@ type Converter struct {
 
 	tolerance                                           tolerance
 	content, decoded, fitted, digits, printed, replaced []byte
+	counted                                             []byte     // see applyUnit
 	inner                                               *Converter // see forParts
 }
 

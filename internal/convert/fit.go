@@ -19,6 +19,13 @@ import (
 // A text column gets the value as the payload spells it. A column of TypeUnknown takes each value as it is.
 // In SQLite, the result has the type in which the value is stored; see fitSQLite.
 func (c *Converter) Fit(v Value, to *message.Column) (Value, error) {
+	if v.From.HasUnit() && v.isNumber() {
+		var err error
+		if v, err = c.applyUnit(v, to); err != nil {
+			return Value{}, err
+		}
+	}
+
 	switch {
 	case v.IsNull(), to.Type == message.TypeUnknown && c.Target != message.SystemSQLite:
 		return v, nil
@@ -73,6 +80,11 @@ func (c *Converter) fitType(v Value, to *message.Column) (Value, error) {
 	case message.TypeArray:
 		if v.Type == message.TypeArray || v.containsJSONArray() {
 			return v.as(message.TypeArray, v.Text), nil
+		}
+	case message.TypeOther:
+		if v.From != nil && v.From.InUTC && isZonedTime(to) { // the server would assume the zone of the session
+			c.fitted = append(append(c.fitted[:0], v.spelled...), "+00"...)
+			return v.as(message.TypeUnknown, c.fitted), nil
 		}
 	}
 

@@ -76,16 +76,22 @@ func (m Moment) append(dst []byte, withClock bool) []byte {
 	dst = appendPadded(append(dst, '-'), m.Month, 2)
 	dst = appendPadded(append(dst, '-'), m.Day, 2)
 	if withClock {
-		dst = appendPadded(append(dst, ' '), m.Hour, 2)
-		dst = appendPadded(append(dst, ':'), m.Minute, 2)
-		dst = appendPadded(append(dst, ':'), m.Second, 2)
-		if m.Nanosecond > 0 {
-			dst = bytes.TrimRight(appendPadded(append(dst, '.'), m.Nanosecond, 9), "0")
-		}
+		dst = m.appendClock(append(dst, ' '))
 	}
 
 	if m.isBC() {
 		dst = append(dst, " BC"...)
+	}
+
+	return dst
+}
+
+func (m Moment) appendClock(dst []byte) []byte {
+	dst = appendPadded(dst, m.Hour, 2)
+	dst = appendPadded(append(dst, ':'), m.Minute, 2)
+	dst = appendPadded(append(dst, ':'), m.Second, 2)
+	if m.Nanosecond > 0 {
+		dst = bytes.TrimRight(appendPadded(append(dst, '.'), m.Nanosecond, 9), "0")
 	}
 
 	return dst
@@ -263,7 +269,7 @@ func (s *scanner) zone(m *Moment) bool {
 }
 
 func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
-	isMoment := v.Type == message.TypeDate || v.Type == message.TypeTimestamp || v.Type == message.TypeInstant
+	isMoment := isMomentType(v.Type)
 	text := bytes.TrimSpace(v.Text)
 	switch {
 	case (v.isNumber() || v.isText()) && c.guessesDate(text, to):
@@ -444,7 +450,7 @@ func writtenFraction(text []byte) int {
 
 // fitClock converts to a time of day or an interval.
 func (c *Converter) fitClock(v Value, to *message.Column) (Value, error) {
-	isClock := v.Type == message.TypeTime || v.Type == message.TypeInterval
+	isClock := isClockType(v.Type)
 	switch {
 	case !isClock && !v.isText() && !v.isNumber():
 		return Value{}, Unfit(v, to)

@@ -62,7 +62,7 @@ func (c *Converter) ConvertField(raw []byte, from, to *message.Column, name stri
 
 // isPlain reports whether the common spellings of the target's type have their usual meaning in a column.
 func isPlain(from, to *message.Column) bool {
-	return (from.Type == to.Type || from.Type == message.TypeUnknown) && from.Notation == nil &&
+	return (from.Type == to.Type || from.Type == message.TypeUnknown) && from.Notation == nil && !to.HasUnit() &&
 		(from.Spelling == message.SpellingPlain || from.Spelling == message.SpellingCell)
 }
 
