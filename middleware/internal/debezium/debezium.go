@@ -16,6 +16,7 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -73,17 +74,17 @@ func (p *placeholders) match(value []byte) bool {
 // of returns the placeholder for a field, or "" if Debezium has none.
 func (p *placeholders) of(field *format) string {
 	switch {
-	case field.kind == kindBytes:
+	case field.kind == connect.KindBytes:
 		return p.bytes
-	case field.base == typeString, field.kind == kindAny:
+	case field.base == connect.String, field.kind == connect.KindAny:
 		return p.text
-	case field.kind != kindArray:
+	case field.kind != connect.KindArray:
 		return ""
-	case field.element.name == nameUUID:
+	case field.element.name == connect.NameUUID:
 		return p.uuids
-	case field.element.base == typeString:
+	case field.element.base == connect.String:
 		return p.texts
-	case field.element.kind == kindInt:
+	case field.element.kind == connect.KindInt:
 		return p.numbers
 	}
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -179,7 +180,7 @@ func (d *Decoder) newTable(change *event, key []byte) (*eventTable, error) {
 
 	table, columns := &eventTable{}, make([]message.Column, len(fields))
 	for i, field := range fields {
-		values := format{kind: kindAny}
+		values := format{kind: connect.KindAny}
 		columns[i] = message.Column{Name: field.Field, Nullable: true}
 		if field.Type != "" || change.schema != nil {
 			if values, columns[i], err = field.describe(system); err != nil {
@@ -380,7 +381,7 @@ func (d *Decoder) clearFillers(table *eventTable) {
 	}
 
 	for i, value := range d.row.values {
-		isImpossible := string(value) == `""` && table.columns[i].kind == kindJSON
+		isImpossible := string(value) == `""` && table.columns[i].kind == connect.KindJSON
 		if value != nil && (isImpossible || isFilled && key != nil && !slices.Contains(key, i)) {
 			d.row.values[i] = nullValue
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -125,14 +126,14 @@ func TestValuesOfOtherSettingsAreRead(t *testing.T) {
 		{logical("int32", "org.apache.kafka.connect.data.Date"), `-1`, `"1969-12-31"`},
 		{logical("int32", "org.apache.kafka.connect.data.Time"), `1`, `"00:00:00.001"`},
 		{logical("int64", "org.apache.kafka.connect.data.Timestamp"), `1`, `"1970-01-01 00:00:00.001"`},
-		{logical("int64", timePrefix+"NanoTime"), `1`, `"00:00:00.000000001"`},
-		{logical("int64", timePrefix+"NanoDuration"), `-1500000000`, `"-00:00:01.5"`},
-		{logical("int32", nameDate), `-622191234`, `"infinity"`},
-		{logical("string", timePrefix+"IsoDate"), `"2024-02-29Z"`, `"2024-02-29"`},
-		{logical("string", timePrefix+"IsoTimestamp"), `"+294247-01-10T04:00:25.2Z"`, `"infinity"`},
-		{logical("bytes", nameDecimal) + `,"parameters":{"scale":"2"}`, `1.5E+3`, `"1.5E+3"`},
-		{logical("struct", nameGeometry), `{"wkb":"AQI=","srid":4326}`, `"SRID=4326;0102"`},
-		{logical("string", nameJSON), `"{\n}"`, `{ }`},
+		{logical("int64", connect.TimePrefix+"NanoTime"), `1`, `"00:00:00.000000001"`},
+		{logical("int64", connect.TimePrefix+"NanoDuration"), `-1500000000`, `"-00:00:01.5"`},
+		{logical("int32", connect.NameDate), `-622191234`, `"infinity"`},
+		{logical("string", connect.TimePrefix+"IsoDate"), `"2024-02-29Z"`, `"2024-02-29"`},
+		{logical("string", connect.TimePrefix+"IsoTimestamp"), `"+294247-01-10T04:00:25.2Z"`, `"infinity"`},
+		{logical("bytes", connect.NameDecimal) + `,"parameters":{"scale":"2"}`, `1.5E+3`, `"1.5E+3"`},
+		{logical("struct", connect.NameGeometry), `{"wkb":"AQI=","srid":4326}`, `"SRID=4326;0102"`},
+		{logical("string", connect.NameJSON), `"{\n}"`, `{ }`},
 		{logical("string", "com.example.Color"), `"red"`, `"red"`},
 		{logical("int32", "com.example.Color"), `null`, `null`},
 		{`"type":"map"`, `{"a":"1"}`, `{"a":"1"}`},
@@ -159,13 +160,13 @@ var badEvents = []struct{ event, want string }{
 	{eventWith("mysql", `"type":"int32"`, `1,"w":2`), `table shop.t: field "w" is not in the schema`},
 	{eventWith("mysql", `"type":"int32"`, `"1"`), `field "v" has the value "1", which is not a valid int32`},
 	{eventWith("mysql", `"type":"array"`, `[]`), "is an array without items"},
-	{eventWith("mysql", logical("bytes", nameDecimal), `"AA=="`), "without a valid scale"},
-	{eventWith("mysql", logical("bytes", nameDecimal)+`,"parameters":{"scale":"2"}`, `"1.5"`), "not a valid Decimal"},
-	{eventWith("mysql", logical("struct", nameVariableDecimal), `{"scale":99999999,"value":"AQ=="}`), "not a valid VariableScaleDecimal"},
-	{eventWith("mysql", logical("bytes", nameBits)+`,"parameters":{"length":"2"}`, `"BA=="`), "not a valid Bits"},
-	{eventWith("mysql", logical("int32", nameDate), `1.5`), "not a valid Date"},
-	{eventWith("mysql", logical("string", nameJSON), `"{"`), "not a valid Json"},
-	{eventWith("mysql", logical("string", nameInterval), `"P1X"`), "not a valid Interval"},
+	{eventWith("mysql", logical("bytes", connect.NameDecimal), `"AA=="`), "without a valid scale"},
+	{eventWith("mysql", logical("bytes", connect.NameDecimal)+`,"parameters":{"scale":"2"}`, `"1.5"`), "not a valid Decimal"},
+	{eventWith("mysql", logical("struct", connect.NameVariableDecimal), `{"scale":99999999,"value":"AQ=="}`), "not a valid VariableScaleDecimal"},
+	{eventWith("mysql", logical("bytes", connect.NameBits)+`,"parameters":{"length":"2"}`, `"BA=="`), "not a valid Bits"},
+	{eventWith("mysql", logical("int32", connect.NameDate), `1.5`), "not a valid Date"},
+	{eventWith("mysql", logical("string", connect.NameJSON), `"{"`), "not a valid Json"},
+	{eventWith("mysql", logical("string", connect.NameInterval), `"P1X"`), "not a valid Interval"},
 	{eventWith("mysql", logical("int32", "com.example.Color"), `1`), "has the type Color, which mqb can't read"},
 }
 

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,7 +36,7 @@ func (d *Decoder) appendField(dst, value []byte, table *eventTable, i int) ([]by
 	switch {
 	case len(dst)-start > maxRowBytes:
 		return dst, errLargeRow
-	case field.kind == kindUnknown:
+	case field.kind == connect.KindUnknown:
 		return dst, fmt.Errorf("field %q has the type %s, which mqb can't read (add it to Debezium's column.exclude.list)", name, field.typeName())
 	}
 
@@ -48,24 +49,24 @@ func (d *Decoder) appendValue(dst, value []byte, field *format, system message.S
 	}
 
 	switch field.kind {
-	case kindAny, kindMap:
+	case connect.KindAny, connect.KindMap:
 		return d.appendJSON(dst, value), true
-	case kindUnknown:
+	case connect.KindUnknown:
 		return dst, false
-	case kindBool:
+	case connect.KindBool:
 		return append(dst, value...), value[0] == 't' || value[0] == 'f'
-	case kindInt:
+	case connect.KindInt:
 		return append(dst, value...), jsontext.IsNumber(value) && jsontext.IsWhole(value)
-	case kindFloat:
+	case connect.KindFloat:
 		return append(dst, value...), jsontext.IsNumber(value) || isSpecialFloat(value)
-	case kindString, kindBytes, kindZonedTime:
+	case connect.KindString, connect.KindBytes, connect.KindZonedTime:
 		return append(dst, value...), value[0] == '"'
-	case kindEnum:
+	case connect.KindEnum:
 		return appendLabel(dst, value, system), value[0] == '"'
-	case kindJSON:
+	case connect.KindJSON:
 		text, ok := d.contentOf(value)
 		return d.appendJSON(dst, text), ok && jsontext.Valid(text)
-	case kindArray:
+	case connect.KindArray:
 		return d.appendArray(dst, value, field.element, system)
 	}
 
@@ -80,35 +81,35 @@ func isSpecialFloat(value []byte) bool {
 // appendText appends the content of a string for the kinds that become one.
 func (d *Decoder) appendText(dst, value []byte, field *format, system message.System) (_ []byte, ok bool) {
 	switch field.kind {
-	case kindBits:
+	case connect.KindBits:
 		data, ok := d.bytesOf(value)
 		if !ok {
 			return dst, false
 		}
 
 		return appendBitDigits(dst, data, field.length)
-	case kindDecimal:
+	case connect.KindDecimal:
 		return d.appendDecimal(dst, value, field.scale)
-	case kindVariableDecimal:
+	case connect.KindVariableDecimal:
 		scale, err := strconv.ParseInt(view(member(value, "scale")), 10, 64)
 		if err != nil || !isScale(scale) {
 			return dst, false
 		}
 
 		return d.appendDecimal(dst, member(value, "value"), int(scale))
-	case kindGeometry:
+	case connect.KindGeometry:
 		return d.appendGeometry(dst, value, field, system)
-	case kindInterval:
+	case connect.KindInterval:
 		text, isString := d.contentOf(value)
 		span, ok := parseISOInterval(text)
 		return span.append(dst), isString && ok
-	case kindInstant, kindLocal:
+	case connect.KindInstant, connect.KindLocal:
 		if value[0] != '"' {
 			return dst, false
 		}
 
 		text := value[1 : len(value)-1]
-		if field.kind == kindLocal {
+		if field.kind == connect.KindLocal {
 			text = bytes.TrimSuffix(text, []byte("Z"))
 		}
 
@@ -117,9 +118,9 @@ func (d *Decoder) appendText(dst, value []byte, field *format, system message.Sy
 
 	units, err := strconv.ParseInt(view(value), 10, 64)
 	switch field.kind {
-	case kindDate:
+	case connect.KindDate:
 		return appendDate(dst, units), err == nil && units == int64(int32(units))
-	case kindTimestamp:
+	case connect.KindTimestamp:
 		return appendTimestamp(dst, units, field.scale), err == nil
 	}
 
@@ -233,7 +234,7 @@ func appendBitDigits(dst, data []byte, length int) (_ []byte, ok bool) {
 
 // appendGeometry appends MySQL's own bytes, PostgreSQL's text of a point, or the text that PostGIS reads.
 func (d *Decoder) appendGeometry(dst, value []byte, field *format, system message.System) (_ []byte, ok bool) {
-	if system != message.SystemMySQL && field.name == namePoint {
+	if system != message.SystemMySQL && field.name == connect.NamePoint {
 		x, y := member(value, "x"), member(value, "y")
 		dst = append(append(append(dst, '('), bytes.Trim(x, `"`)...), ',')
 		return append(append(dst, bytes.Trim(y, `"`)...), ')'), (jsontext.IsNumber(x) || isSpecialFloat(x)) && (jsontext.IsNumber(y) || isSpecialFloat(y))

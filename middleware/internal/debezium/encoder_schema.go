@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -38,7 +39,7 @@ func (e *Encoder) newPlan(table *message.Table) (*tablePlan, error) {
 		}
 
 		if source.Type == message.TypeUnknown && !e.options.HasSchemas {
-			values.kind = kindAny
+			values.kind = connect.KindAny
 		}
 
 		plan.columns = append(plan.columns, newColumn(source.Name, values))
@@ -62,7 +63,7 @@ func connectorOf(system message.System) string { return strings.ToLower(string(s
 func (p *tablePlan) setHeads(topic string, fields []schema) {
 	p.keyHead = `{"schema":null,"payload":`
 	if key := p.table.Key; len(key) > 0 {
-		p.keyHead = headOf(schema{Type: typeStruct, Name: topic + ".Key", Fields: lists.Map(key, func(i int) schema { return fields[i] })})
+		p.keyHead = headOf(schema{Type: connect.Struct, Name: topic + ".Key", Fields: lists.Map(key, func(i int) schema { return fields[i] })})
 	}
 
 	p.head = headOf(eventSchema(topic, p.table.System, fields))
@@ -83,39 +84,39 @@ func optional(typ, name string) schema { return schema{Type: typ, Field: name, O
 
 func eventSchema(topic string, system message.System, fields []schema) schema {
 	row := func(name string) schema {
-		return schema{Type: typeStruct, Fields: fields, Optional: true, Name: topic + ".Value", Field: name}
+		return schema{Type: connect.Struct, Fields: fields, Optional: true, Name: topic + ".Value", Field: name}
 	}
 
 	transaction := schema{
-		Type: typeStruct, Optional: true, Name: "event.block", Version: 1, Field: "transaction",
-		Fields: []schema{required(typeString, "id"), required(typeInt64, "total_order"), required(typeInt64, "data_collection_order")},
+		Type: connect.Struct, Optional: true, Name: "event.block", Version: 1, Field: "transaction",
+		Fields: []schema{required(connect.String, "id"), required(connect.Int64, "total_order"), required(connect.Int64, "data_collection_order")},
 	}
 
-	return schema{Type: typeStruct, Name: topic + ".Envelope", Version: 2, Fields: []schema{
-		row("before"), row("after"), sourceSchema(system), transaction, required(typeString, "op"),
-		optional(typeInt64, "ts_ms"), optional(typeInt64, "ts_us"), optional(typeInt64, "ts_ns"),
+	return schema{Type: connect.Struct, Name: topic + ".Envelope", Version: 2, Fields: []schema{
+		row("before"), row("after"), sourceSchema(system), transaction, required(connect.String, "op"),
+		optional(connect.Int64, "ts_ms"), optional(connect.Int64, "ts_us"), optional(connect.Int64, "ts_ns"),
 	}}
 }
 
 func sourceSchema(system message.System) schema {
 	snapshot := schema{
-		Type: typeString, Optional: true, Name: nameEnum, Version: 1, Default: json.RawMessage(`"false"`), Field: "snapshot",
-		Parameters: map[string]string{parameterAllowed: "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental"},
+		Type: connect.String, Optional: true, Name: connect.NameEnum, Version: 1, Default: json.RawMessage(`"false"`), Field: "snapshot",
+		Parameters: map[string]string{connect.ParameterAllowed: "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental"},
 	}
 
 	fields := []schema{
-		required(typeString, "version"), required(typeString, "connector"), required(typeString, "name"), required(typeInt64, "ts_ms"),
-		snapshot, required(typeString, "db"), optional(typeString, "sequence"), optional(typeInt64, "ts_us"), optional(typeInt64, "ts_ns"),
+		required(connect.String, "version"), required(connect.String, "connector"), required(connect.String, "name"), required(connect.Int64, "ts_ms"),
+		snapshot, required(connect.String, "db"), optional(connect.String, "sequence"), optional(connect.Int64, "ts_us"), optional(connect.Int64, "ts_ns"),
 	}
 	if system == message.SystemMySQL {
-		fields = append(fields, optional(typeString, "table"), required(typeInt64, "server_id"), optional(typeString, "gtid"),
-			required(typeString, "file"), required(typeInt64, "pos"), required(typeInt32, "row"), optional(typeInt64, "thread"), optional(typeString, "query"))
+		fields = append(fields, optional(connect.String, "table"), required(connect.Int64, "server_id"), optional(connect.String, "gtid"),
+			required(connect.String, "file"), required(connect.Int64, "pos"), required(connect.Int32, "row"), optional(connect.Int64, "thread"), optional(connect.String, "query"))
 	} else {
-		fields = append(fields, required(typeString, "schema"), required(typeString, "table"),
-			optional(typeInt64, "txId"), optional(typeInt64, "lsn"), optional(typeInt64, "xmin"))
+		fields = append(fields, required(connect.String, "schema"), required(connect.String, "table"),
+			optional(connect.Int64, "txId"), optional(connect.Int64, "lsn"), optional(connect.Int64, "xmin"))
 	}
 
-	return schema{Type: typeStruct, Fields: fields, Name: "io.debezium.connector." + connectorOf(system) + ".Source", Version: 1, Field: "source"}
+	return schema{Type: connect.Struct, Fields: fields, Name: "io.debezium.connector." + connectorOf(system) + ".Source", Version: 1, Field: "source"}
 }
 
 // columnSchema returns the type that Debezium gives a column.
@@ -126,37 +127,37 @@ func (e *Encoder) columnSchema(column *message.Column, system message.System) sc
 
 	switch column.Type {
 	case message.TypeBool:
-		return newSchema(typeBoolean)
+		return newSchema(connect.Boolean)
 	case message.TypeInt:
 		return e.integerSchema(column)
 	case message.TypeDecimal:
 		return e.decimalSchema(column.Size, column.Scale, column.Size > 0)
 	case message.TypeFloat:
 		if column.Size == 32 {
-			return newSchema(typeFloat)
+			return newSchema(connect.Float)
 		}
 
-		return newSchema(typeDouble)
+		return newSchema(connect.Double)
 	case message.TypeBytes:
-		return newSchema(typeBytes)
+		return newSchema(connect.Bytes)
 	case message.TypeBits:
 		return bitsSchema(column)
 	case message.TypeDate, message.TypeTime, message.TypeTimestamp, message.TypeInstant, message.TypeInterval:
 		return newSchema(e.timeName(column, system))
 	case message.TypeUUID:
-		return newSchema(nameUUID)
+		return newSchema(connect.NameUUID)
 	case message.TypeJSON:
-		return newSchema(nameJSON)
+		return newSchema(connect.NameJSON)
 	case message.TypeEnum:
-		return labelSchema(nameEnum, column.Labels, system)
+		return labelSchema(connect.NameEnum, column.Labels, system)
 	case message.TypeArray:
 		if column.Element != nil {
 			element := e.columnSchema(column.Element, system)
-			return schema{Type: typeArray, Items: &element, Optional: true}
+			return schema{Type: connect.Array, Items: &element, Optional: true}
 		}
 	}
 
-	return newSchema(typeString)
+	return newSchema(connect.String)
 }
 
 // moneyScale is the default of Debezium's money.fraction.digits.
@@ -170,28 +171,28 @@ var mysqlGeometries = []string{"geometry", "linestring", "polygon", "multipoint"
 
 // nativeSchema returns the types that depend on more than the column's Type.
 func (e *Encoder) nativeSchema(column *message.Column, system message.System) (_ schema, ok bool) {
-	geometry := []schema{required(typeBytes, "wkb"), optional(typeInt32, "srid")}
+	geometry := []schema{required(connect.Bytes, "wkb"), optional(connect.Int32, "srid")}
 	isMySQL, isPostgres := system == message.SystemMySQL, system == message.SystemPostgres
 
 	var special schema
 	switch base := mysql.BaseType(column.Native); {
 	case base == "point" && (isMySQL || isPostgres):
-		special = newSchema(namePoint)
-		special.Fields = []schema{required(typeDouble, "x"), required(typeDouble, "y"), optional(typeBytes, "wkb"), geometry[1]}
+		special = newSchema(connect.NamePoint)
+		special.Fields = []schema{required(connect.Double, "x"), required(connect.Double, "y"), optional(connect.Bytes, "wkb"), geometry[1]}
 	case isMySQL && slices.Contains(mysqlGeometries, base):
-		special = newSchema(nameGeometry)
+		special = newSchema(connect.NameGeometry)
 		special.Fields = geometry
 	case isMySQL && base == "year":
-		special = newSchema(nameYear)
+		special = newSchema(connect.NameYear)
 	case isMySQL && base == "set":
-		special = labelSchema(nameEnumSet, mysql.Labels(column.Native), system)
+		special = labelSchema(connect.NameEnumSet, mysql.Labels(column.Native), system)
 	case !isPostgres || column.Type != message.TypeOther:
 	case isMoney(column):
 		special = e.decimalSchema(0, moneyScale, true)
 	case base == "xml":
-		special = newSchema(nameXML)
+		special = newSchema(connect.NameXML)
 	case base == "time" && strings.HasSuffix(column.Native, " with time zone"):
-		special = newSchema(nameZonedTime)
+		special = newSchema(connect.NameZonedTime)
 	}
 
 	return special, special.Type != ""
@@ -205,31 +206,31 @@ func (e *Encoder) integerSchema(column *message.Column) schema {
 
 	switch {
 	case column.Size == 0 || column.Size > 64 || size > 64 && e.options.PreciseUnsigned:
-		return withParameter(newSchema(nameDecimal), parameterScale, "0")
+		return withParameter(newSchema(connect.NameDecimal), connect.ParameterScale, "0")
 	case size <= 16:
-		return newSchema(typeInt16)
+		return newSchema(connect.Int16)
 	case size <= 32:
-		return newSchema(typeInt32)
+		return newSchema(connect.Int32)
 	}
 
-	return newSchema(typeInt64)
+	return newSchema(connect.Int64)
 }
 
 func (e *Encoder) decimalSchema(digits, scale int, hasScale bool) schema {
 	switch {
 	case e.options.Decimals == DecimalsString:
-		return newSchema(typeString)
+		return newSchema(connect.String)
 	case e.options.Decimals == DecimalsDouble:
-		return newSchema(typeDouble)
+		return newSchema(connect.Double)
 	case !hasScale:
-		variable := newSchema(nameVariableDecimal)
-		variable.Fields = []schema{required(typeInt32, "scale"), required(typeBytes, "value")}
+		variable := newSchema(connect.NameVariableDecimal)
+		variable.Fields = []schema{required(connect.Int32, "scale"), required(connect.Bytes, "value")}
 		return variable
 	}
 
-	fixed := withParameter(newSchema(nameDecimal), parameterScale, strconv.Itoa(scale))
+	fixed := withParameter(newSchema(connect.NameDecimal), connect.ParameterScale, strconv.Itoa(scale))
 	if digits > 0 {
-		fixed.Parameters[parameterPrecision] = strconv.Itoa(digits)
+		fixed.Parameters[connect.ParameterPrecision] = strconv.Itoa(digits)
 	}
 
 	return fixed
@@ -239,12 +240,12 @@ func bitsSchema(column *message.Column) schema {
 	length := column.Size
 	switch {
 	case length == 1 && column.Padded:
-		return newSchema(typeBoolean)
+		return newSchema(connect.Boolean)
 	case length == 0:
 		length = math.MaxInt32
 	}
 
-	return withParameter(newSchema(nameBits), parameterLength, strconv.Itoa(length))
+	return withParameter(newSchema(connect.NameBits), connect.ParameterLength, strconv.Itoa(length))
 }
 
 // timeName follows Debezium's time.precision.mode adaptive, and for MySQL adaptive_time_microseconds.
@@ -259,20 +260,20 @@ func (e *Encoder) timeName(column *message.Column, system message.System) string
 
 	switch column.Type {
 	case message.TypeDate:
-		return nameDate
+		return connect.NameDate
 	case message.TypeTime:
-		return timePrefix + unit + "Time"
+		return connect.TimePrefix + unit + "Time"
 	case message.TypeTimestamp:
-		return timePrefix + unit + "Timestamp"
+		return connect.TimePrefix + unit + "Timestamp"
 	case message.TypeInstant:
-		return nameZonedTimestamp
+		return connect.NameZonedTimestamp
 	}
 
 	if e.options.StringIntervals {
-		return nameInterval
+		return connect.NameInterval
 	}
 
-	return timePrefix + "MicroDuration"
+	return connect.TimePrefix + "MicroDuration"
 }
 
 func labelSchema(name string, labels []string, system message.System) schema {
@@ -280,7 +281,7 @@ func labelSchema(name string, labels []string, system message.System) schema {
 		labels = lists.Map(labels, func(label string) string { return strings.ReplaceAll(label, ",", `\,`) })
 	}
 
-	return withParameter(newSchema(name), parameterAllowed, strings.Join(labels, ","))
+	return withParameter(newSchema(name), connect.ParameterAllowed, strings.Join(labels, ","))
 }
 
 func withParameter(typ schema, name, value string) schema {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -37,16 +38,16 @@ func ofMySQL(columnType string) message.Column {
 }
 
 func decimalOf(scale, digits int) string {
-	return logical("bytes", nameDecimal) + fmt.Sprintf(`,"parameters":{"scale":"%d","connect.decimal.precision":"%d"}`, scale, digits)
+	return logical("bytes", connect.NameDecimal) + fmt.Sprintf(`,"parameters":{"scale":"%d","connect.decimal.precision":"%d"}`, scale, digits)
 }
 
 func bitsOf(length int) string {
-	return logical("bytes", nameBits) + fmt.Sprintf(`,"parameters":{"length":"%d"}`, length)
+	return logical("bytes", connect.NameBits) + fmt.Sprintf(`,"parameters":{"length":"%d"}`, length)
 }
 
 var (
-	variableDecimal = logical("struct", nameVariableDecimal) + `,"fields":[{"type":"int32","field":"scale"},{"type":"bytes","field":"value"}]`
-	point           = logical("struct", namePoint) + `,"fields":[{"type":"double","field":"x"},{"type":"double","field":"y"},` +
+	variableDecimal = logical("struct", connect.NameVariableDecimal) + `,"fields":[{"type":"int32","field":"scale"},{"type":"bytes","field":"value"}]`
+	point           = logical("struct", connect.NamePoint) + `,"fields":[{"type":"double","field":"x"},{"type":"double","field":"y"},` +
 		`{"type":"bytes","optional":true,"field":"wkb"},{"type":"int32","optional":true,"field":"srid"}]`
 )
 
@@ -69,52 +70,52 @@ var valueTests = []struct {
 	{system: inPostgres, column: typed(message.TypeDecimal, 0, 0), options: EncoderOptions{Decimals: DecimalsString}, schema: `"type":"string"`, row: `"NaN"`, event: `"NAN"`, rowRead: `"NAN"`},
 	{system: inPostgres, column: typed(message.TypeDecimal, 0, 0), options: EncoderOptions{Decimals: DecimalsDouble}, schema: `"type":"double"`, row: `"1.50"`, event: `1.50`, rowRead: `1.50`},
 	{system: inPostgres, column: typed(message.TypeDecimal, 12, 2), options: EncoderOptions{Rounds: true}, schema: decimalOf(2, 12), row: `"NaN"`, event: `null`, rowRead: `null`},
-	{system: inPostgres, column: native("money"), schema: logical("bytes", nameDecimal) + `,"parameters":{"scale":"2"}`, row: `"-$1,234.50"`, event: `"/h3G"`, rowRead: `"-1234.50"`},
+	{system: inPostgres, column: native("money"), schema: logical("bytes", connect.NameDecimal) + `,"parameters":{"scale":"2"}`, row: `"-$1,234.50"`, event: `"/h3G"`, rowRead: `"-1234.50"`},
 	{system: inPostgres, column: message.Column{Type: message.TypeBytes, Spelling: message.SpellingHex}, schema: `"type":"bytes"`, row: `"\\x00ff"`, event: `"AP8="`, rowRead: `"AP8="`},
 	{system: inPostgres, column: typed(message.TypeBits, 10, 0), schema: bitsOf(10), row: `"1000000011"`, event: `"AwI="`},
 	{system: inPostgres, column: typed(message.TypeBits, 10, 0), schema: bitsOf(10), row: `"0000000000"`, event: `""`},
 	{system: inPostgres, column: typed(message.TypeBits, 0, 0), schema: bitsOf(1<<31 - 1), row: `"10"`, event: `"Ag=="`},
-	{system: inPostgres, column: typed(message.TypeDate, 0, 0), schema: logical("int32", nameDate), row: `"0044-03-15 BC"`, event: `-735160`},
-	{system: inPostgres, column: typed(message.TypeDate, 0, 0), schema: logical("int32", nameDate), row: `"-infinity"`, event: `-2147472691`},
-	{system: inPostgres, column: typed(message.TypeTime, 0, 3), schema: logical("int32", timePrefix+"Time"), row: `"12:00:00.5"`, event: `43200500`},
-	{system: inPostgres, column: typed(message.TypeTime, 0, 6), schema: logical("int64", timePrefix+"MicroTime"), row: `"24:00:00"`, event: `86400000000`},
-	{system: inPostgres, column: native("time with time zone"), schema: logical("string", nameZonedTime), row: `"12:00:00+02"`, event: `"12:00:00+02:00"`, rowRead: `"12:00:00+02:00"`},
-	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 3), schema: logical("int64", timePrefix+"Timestamp"), row: `"infinity"`, event: `9223372036825200`},
-	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 6), schema: logical("int64", timePrefix+"MicroTimestamp"), row: `"1969-12-31 23:59:59.999999"`, event: `-1`},
-	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 6), schema: logical("int64", timePrefix+"MicroTimestamp"), row: `"12345-01-01 00:00:00"`, event: `327403382400000000`},
-	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 9), schema: logical("int64", timePrefix+"NanoTimestamp"), row: `"1970-01-01 00:00:01.000000001"`, event: `1000000001`},
+	{system: inPostgres, column: typed(message.TypeDate, 0, 0), schema: logical("int32", connect.NameDate), row: `"0044-03-15 BC"`, event: `-735160`},
+	{system: inPostgres, column: typed(message.TypeDate, 0, 0), schema: logical("int32", connect.NameDate), row: `"-infinity"`, event: `-2147472691`},
+	{system: inPostgres, column: typed(message.TypeTime, 0, 3), schema: logical("int32", connect.TimePrefix+"Time"), row: `"12:00:00.5"`, event: `43200500`},
+	{system: inPostgres, column: typed(message.TypeTime, 0, 6), schema: logical("int64", connect.TimePrefix+"MicroTime"), row: `"24:00:00"`, event: `86400000000`},
+	{system: inPostgres, column: native("time with time zone"), schema: logical("string", connect.NameZonedTime), row: `"12:00:00+02"`, event: `"12:00:00+02:00"`, rowRead: `"12:00:00+02:00"`},
+	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 3), schema: logical("int64", connect.TimePrefix+"Timestamp"), row: `"infinity"`, event: `9223372036825200`},
+	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 6), schema: logical("int64", connect.TimePrefix+"MicroTimestamp"), row: `"1969-12-31 23:59:59.999999"`, event: `-1`},
+	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 6), schema: logical("int64", connect.TimePrefix+"MicroTimestamp"), row: `"12345-01-01 00:00:00"`, event: `327403382400000000`},
+	{system: inPostgres, column: typed(message.TypeTimestamp, 0, 9), schema: logical("int64", connect.TimePrefix+"NanoTimestamp"), row: `"1970-01-01 00:00:01.000000001"`, event: `1000000001`},
 	{
-		system: inPostgres, column: typed(message.TypeInstant, 0, 6), schema: logical("string", nameZonedTimestamp),
+		system: inPostgres, column: typed(message.TypeInstant, 0, 6), schema: logical("string", connect.NameZonedTimestamp),
 		row: `"0044-03-15 13:00:00.5+01 BC"`, event: `"-0043-03-15T12:00:00.500000Z"`, rowRead: `"0044-03-15T12:00:00.500000Z BC"`,
 	},
-	{system: inPostgres, column: typed(message.TypeInterval, 0, 6), schema: logical("int64", timePrefix+"MicroDuration"), row: `"-1 days +02:00:00"`, event: `-79200000000`, rowRead: `"-22:00:00"`},
+	{system: inPostgres, column: typed(message.TypeInterval, 0, 6), schema: logical("int64", connect.TimePrefix+"MicroDuration"), row: `"-1 days +02:00:00"`, event: `-79200000000`, rowRead: `"-22:00:00"`},
 	{
-		system: inPostgres, column: typed(message.TypeInterval, 0, 6), options: EncoderOptions{Rounds: true}, schema: logical("int64", timePrefix+"MicroDuration"),
+		system: inPostgres, column: typed(message.TypeInterval, 0, 6), options: EncoderOptions{Rounds: true}, schema: logical("int64", connect.TimePrefix+"MicroDuration"),
 		row: `"1 year 2 mons 3 days 04:05:06.7"`, event: `37091106700000`, rowRead: `"10303:05:06.7"`,
 	},
 	{
-		system: inPostgres, column: typed(message.TypeInterval, 0, 6), options: EncoderOptions{StringIntervals: true}, schema: logical("string", nameInterval),
+		system: inPostgres, column: typed(message.TypeInterval, 0, 6), options: EncoderOptions{StringIntervals: true}, schema: logical("string", connect.NameInterval),
 		row: `"-1 years -2 mons +3 days -04:05:00.5"`, event: `"P-1Y-2M3DT-4H-5M-0.5S"`,
 	},
-	{system: inPostgres, column: typed(message.TypeJSON, 0, 0), schema: logical("string", nameJSON), row: `{"a": "b"}`, event: `"{\"a\": \"b\"}"`},
-	{system: inPostgres, column: native("xml"), schema: logical("string", nameXML), row: `"<a/>"`, event: `"<a/>"`},
+	{system: inPostgres, column: typed(message.TypeJSON, 0, 0), schema: logical("string", connect.NameJSON), row: `{"a": "b"}`, event: `"{\"a\": \"b\"}"`},
+	{system: inPostgres, column: native("xml"), schema: logical("string", connect.NameXML), row: `"<a/>"`, event: `"<a/>"`},
 	{system: inPostgres, column: native("point"), schema: point, row: `"(1.5,2)"`, event: `{"x":1.5,"y":2.0,"wkb":"AQEAAAAAAAAAAAD4PwAAAAAAAABA","srid":null}`, rowRead: `"(1.5,2.0)"`},
-	{system: inPostgres, column: arrayOf(typed(message.TypeDate, 0, 0)), schema: `"type":"array","items":{` + logical("int32", nameDate) + `}`, row: `["2024-01-01",null]`, event: `[19723,null]`},
+	{system: inPostgres, column: arrayOf(typed(message.TypeDate, 0, 0)), schema: `"type":"array","items":{` + logical("int32", connect.NameDate) + `}`, row: `["2024-01-01",null]`, event: `[19723,null]`},
 	{system: inPostgres, column: arrayOf(typed(message.TypeText, 0, 0)), schema: `"type":"array","items":{"type":"string"}`, row: `"{a,\"b c\"}"`, event: `["a","b c"]`, rowRead: `["a","b c"]`},
-	{system: inPostgres, column: arrayOf(typed(message.TypeJSON, 0, 0)), schema: `"type":"array","items":{` + logical("string", nameJSON) + `}`, row: `[[1]]`, event: `["[1]"]`, rowRead: `["[1]"]`},
+	{system: inPostgres, column: arrayOf(typed(message.TypeJSON, 0, 0)), schema: `"type":"array","items":{` + logical("string", connect.NameJSON) + `}`, row: `[[1]]`, event: `["[1]"]`, rowRead: `["[1]"]`},
 
 	{system: inMySQL, column: ofMySQL("smallint unsigned"), schema: `"type":"int32"`, row: `65535`, event: `65535`},
 	{
-		system: inMySQL, column: ofMySQL("bigint unsigned"), options: EncoderOptions{PreciseUnsigned: true}, schema: logical("bytes", nameDecimal) + `,"parameters":{"scale":"0"}`,
+		system: inMySQL, column: ofMySQL("bigint unsigned"), options: EncoderOptions{PreciseUnsigned: true}, schema: logical("bytes", connect.NameDecimal) + `,"parameters":{"scale":"0"}`,
 		row: `18446744073709551615`, event: `"AP//////////"`, rowRead: `"18446744073709551615"`,
 	},
 	{system: inMySQL, column: ofMySQL("bit(1)"), schema: `"type":"boolean"`, row: `1`, event: `true`, rowRead: `true`},
 	{system: inMySQL, column: ofMySQL("bit(10)"), schema: bitsOf(10), row: `3`, event: `"AwA="`, rowRead: `"0000000011"`},
-	{system: inMySQL, column: ofMySQL("year"), schema: logical("int32", nameYear), row: `2024`, event: `2024`},
-	{system: inMySQL, column: ofMySQL("time"), schema: logical("int64", timePrefix+"MicroTime"), row: `"-838:59:59"`, event: `-3020399000000`},
-	{system: inMySQL, column: ofMySQL("timestamp"), schema: logical("string", nameZonedTimestamp), row: `"2024-01-31 12:00:00"`, event: `"2024-01-31T12:00:00Z"`, rowRead: `"2024-01-31T12:00:00Z"`},
-	{system: inMySQL, column: ofMySQL("enum('a','b,c')"), schema: logical("string", nameEnum) + `,"parameters":{"allowed":"a,b\\,c"}`, row: `"b,c"`, event: `"b,c"`},
-	{system: inMySQL, column: ofMySQL("set('x','y')"), schema: logical("string", nameEnumSet) + `,"parameters":{"allowed":"x,y"}`, row: `"x,y"`, event: `"x,y"`},
+	{system: inMySQL, column: ofMySQL("year"), schema: logical("int32", connect.NameYear), row: `2024`, event: `2024`},
+	{system: inMySQL, column: ofMySQL("time"), schema: logical("int64", connect.TimePrefix+"MicroTime"), row: `"-838:59:59"`, event: `-3020399000000`},
+	{system: inMySQL, column: ofMySQL("timestamp"), schema: logical("string", connect.NameZonedTimestamp), row: `"2024-01-31 12:00:00"`, event: `"2024-01-31T12:00:00Z"`, rowRead: `"2024-01-31T12:00:00Z"`},
+	{system: inMySQL, column: ofMySQL("enum('a','b,c')"), schema: logical("string", connect.NameEnum) + `,"parameters":{"allowed":"a,b\\,c"}`, row: `"b,c"`, event: `"b,c"`},
+	{system: inMySQL, column: ofMySQL("set('x','y')"), schema: logical("string", connect.NameEnumSet) + `,"parameters":{"allowed":"x,y"}`, row: `"x,y"`, event: `"x,y"`},
 	{system: inMySQL, column: ofMySQL("point"), schema: point, row: `"5hAAAAEBAAAAAAAAAAAAAEAAAAAAAADwPw=="`, event: `{"x":2.0,"y":1.0,"wkb":"AQEAAAAAAAAAAAAAQAAAAAAAAPA/","srid":4326}`},
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,7 +36,7 @@ func (e *Encoder) appendField(dst []byte, i int, value cell) (_ []byte, err erro
 	}
 
 	start := len(dst)
-	if field.kind == kindArray && !isNull(value.text) {
+	if field.kind == connect.KindArray && !isNull(value.text) {
 		dst, err = e.appendArray(dst, value.text, field.element, source)
 	} else {
 		dst, err = e.appendValue(dst, value.text, &field.format, source)
@@ -88,7 +89,7 @@ func (e *Encoder) appendValue(dst, text []byte, field *format, source *message.C
 	switch {
 	case isNull(text):
 		return append(dst, null...), nil
-	case field.kind == kindAny:
+	case field.kind == connect.KindAny:
 		return append(dst, text...), nil
 	}
 
@@ -104,28 +105,28 @@ func (e *Encoder) appendValue(dst, text []byte, field *format, source *message.C
 	}
 
 	switch field.kind {
-	case kindBool:
+	case connect.KindBool:
 		return strconv.AppendBool(dst, string(value.Text) == "true" || string(value.Text) == "1"), nil
-	case kindInt:
+	case connect.KindInt:
 		return appendInteger(dst, value.Text, source)
-	case kindFloat:
+	case connect.KindFloat:
 		return appendFloat(dst, value.Text)
-	case kindBytes:
+	case connect.KindBytes:
 		return appendBase64(dst, value.Text), nil
-	case kindBits:
+	case connect.KindBits:
 		return e.appendBits(dst, value.Text, field.length)
-	case kindDecimal, kindVariableDecimal:
+	case connect.KindDecimal, connect.KindVariableDecimal:
 		return e.appendDecimal(dst, value, field)
-	case kindDate, kindTimestamp, kindInstant:
+	case connect.KindDate, connect.KindTimestamp, connect.KindInstant:
 		return e.appendMoment(dst, value, field)
-	case kindTime:
+	case connect.KindTime:
 		units, ok := parseClock(value.Text, field.scale)
 		return strconv.AppendInt(dst, units, 10), unless(ok, errInvalid)
-	case kindDuration, kindInterval:
+	case connect.KindDuration, connect.KindInterval:
 		return e.appendInterval(dst, value.Text, field)
-	case kindZonedTime:
+	case connect.KindZonedTime:
 		return appendZonedTime(dst, value.Text), nil
-	case kindGeometry:
+	case connect.KindGeometry:
 		return e.appendGeometry(dst, value, field)
 	}
 
@@ -231,7 +232,7 @@ func (e *Encoder) appendDecimal(dst []byte, value convert.Value, field *format) 
 	}
 
 	number, ok := e.decimals.parse(value.Text)
-	if ok && field.kind == kindDecimal {
+	if ok && field.kind == connect.KindDecimal {
 		number, ok = e.decimals.rescale(number, field.scale)
 	}
 
@@ -240,7 +241,7 @@ func (e *Encoder) appendDecimal(dst []byte, value convert.Value, field *format) 
 	}
 
 	e.data = e.decimals.appendUnscaled(e.data[:0], number)
-	if field.kind == kindDecimal {
+	if field.kind == connect.KindDecimal {
 		return appendBase64(dst, e.data), nil
 	}
 
@@ -262,9 +263,9 @@ func (e *Encoder) appendMoment(dst []byte, value convert.Value, field *format) (
 	switch {
 	case !isDay:
 		return append(dst, null...), unless(e.options.Rounds, errNoDay)
-	case field.kind == kindDate:
+	case field.kind == connect.KindDate:
 		return strconv.AppendInt(dst, at.Unix()/secondsPerDay, 10), nil
-	case field.kind == kindTimestamp:
+	case field.kind == connect.KindTimestamp:
 		units, ok := unitsOf(at, field.scale)
 		return strconv.AppendInt(dst, units, 10), unless(ok, errInvalid)
 	}
@@ -284,9 +285,9 @@ func appendInfinity(dst []byte, isNegative bool, field *format) []byte {
 	}
 
 	switch {
-	case field.kind == kindInstant:
+	case field.kind == connect.KindInstant:
 		return append(append(append(dst, '"'), text...), '"')
-	case field.kind == kindDate:
+	case field.kind == connect.KindDate:
 		units = date
 	case field.scale == 3:
 		units /= 1000
@@ -301,7 +302,7 @@ func (e *Encoder) appendInterval(dst, text []byte, field *format) ([]byte, error
 	switch {
 	case !ok:
 		return dst, errInvalid
-	case field.kind == kindInterval:
+	case field.kind == connect.KindInterval:
 		return append(span.appendISO(append(dst, '"')), '"'), nil
 	case span.months != 0 && !e.options.Rounds:
 		return dst, errMonths
@@ -335,12 +336,12 @@ func (e *Encoder) appendGeometry(dst []byte, value convert.Value, field *format)
 		data = e.data
 	}
 
-	if len(data) < sridBytes || field.name == namePoint && len(data) != sridBytes+pointBytes {
+	if len(data) < sridBytes || field.name == connect.NamePoint && len(data) != sridBytes+pointBytes {
 		return dst, errInvalid
 	}
 
 	srid, wkb := binary.LittleEndian.Uint32(data), data[sridBytes:]
-	if dst = append(dst, '{'); field.name == namePoint {
+	if dst = append(dst, '{'); field.name == connect.NamePoint {
 		dst = appendCoordinate(append(dst, `"x":`...), wkb[len(pointHead):])
 		dst = append(appendCoordinate(append(dst, `,"y":`...), wkb[len(pointHead)+8:]), ',')
 	}
@@ -369,28 +370,28 @@ func appendCoordinate(dst, data []byte) []byte {
 // zero returns what Debezium sends for an unknown value in a column that can't be null.
 func (f *format) zero() string {
 	switch f.kind {
-	case kindAny:
+	case connect.KindAny:
 		return null
-	case kindBool:
+	case connect.KindBool:
 		return "false"
-	case kindFloat:
+	case connect.KindFloat:
 		return "0.0"
-	case kindInt, kindDate, kindTime, kindTimestamp, kindDuration:
+	case connect.KindInt, connect.KindDate, connect.KindTime, connect.KindTimestamp, connect.KindDuration:
 		return "0"
-	case kindDecimal:
+	case connect.KindDecimal:
 		return zeroDecimal
-	case kindVariableDecimal:
+	case connect.KindVariableDecimal:
 		return zeroVariableDecimal
-	case kindInstant:
+	case connect.KindInstant:
 		return zeroInstant
-	case kindZonedTime:
+	case connect.KindZonedTime:
 		return zeroZonedTime
-	case kindInterval:
+	case connect.KindInterval:
 		return zeroInterval
-	case kindArray:
+	case connect.KindArray:
 		return "[]"
-	case kindGeometry:
-		if f.name == namePoint {
+	case connect.KindGeometry:
+		if f.name == connect.NamePoint {
 			return zeroPoint
 		}
 

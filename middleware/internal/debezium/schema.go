@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,82 +25,9 @@ type schema struct {
 	Field      string            `json:"field,omitempty"`
 }
 
-// The types of Kafka Connect.
-const (
-	typeBoolean = "boolean"
-	typeInt16   = "int16"
-	typeInt32   = "int32"
-	typeInt64   = "int64"
-	typeFloat   = "float"
-	typeDouble  = "double"
-	typeString  = "string"
-	typeBytes   = "bytes"
-	typeArray   = "array"
-	typeStruct  = "struct"
-)
-
-// The names of logical types, which say what a value of Kafka Connect means.
-const (
-	nameDecimal         = "org.apache.kafka.connect.data.Decimal"
-	nameVariableDecimal = "io.debezium.data.VariableScaleDecimal"
-	nameBits            = "io.debezium.data.Bits"
-	nameEnum            = "io.debezium.data.Enum"
-	nameEnumSet         = "io.debezium.data.EnumSet"
-	nameJSON            = "io.debezium.data.Json"
-	nameLtree           = "io.debezium.data.Ltree"
-	nameUUID            = "io.debezium.data.Uuid"
-	nameXML             = "io.debezium.data.Xml"
-	nameGeometry        = "io.debezium.data.geometry.Geometry"
-	namePoint           = "io.debezium.data.geometry.Point"
-	nameDate            = "io.debezium.time.Date"
-	nameInterval        = "io.debezium.time.Interval"
-	nameYear            = "io.debezium.time.Year"
-	nameZonedTime       = "io.debezium.time.ZonedTime"
-	nameZonedTimestamp  = "io.debezium.time.ZonedTimestamp"
-
-	timePrefix = "io.debezium.time."
-)
-
-// The parameters of logical types.
-const (
-	parameterScale     = "scale"
-	parameterPrecision = "connect.decimal.precision"
-	parameterLength    = "length"
-	parameterAllowed   = "allowed"
-)
-
-// kind is how an event spells the values of a field.
-type kind uint8
-
-const (
-	kindAny kind = iota // the event has no schema
-	kindUnknown
-	kindBool
-	kindInt
-	kindFloat
-	kindString
-	kindEnum
-	kindBytes
-	kindBits            // little-endian bytes
-	kindDecimal         // the digits as big-endian bytes in two's complement
-	kindVariableDecimal // the same, in an object with the scale
-	kindDate            // days since 1970
-	kindTime            // units since midnight
-	kindTimestamp       // units since 1970
-	kindDuration        // units
-	kindInterval        // ISO 8601, as are the next three
-	kindInstant
-	kindZonedTime
-	kindLocal // with a Z that means nothing
-	kindJSON  // in a string
-	kindMap
-	kindGeometry
-	kindArray
-)
-
 // format says how to read and write the values of a field.
 type format struct {
-	kind kind
+	kind connect.Kind
 	// base is the type of Kafka Connect, and name that of the logical type or "".
 	base, name string
 	// scale is the digits after the point of a decimal, or of the seconds in a unit of time.
@@ -114,72 +42,6 @@ func (f *format) typeName() string { return cmp.Or(shortName(f.name), f.base) }
 
 func shortName(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// knownType is a type of Kafka Connect or a logical type.
-type knownType struct {
-	base   string
-	kind   kind
-	column message.Column
-}
-
-func integer(base string, bits int) knownType {
-	return knownType{base, kindInt, message.Column{Type: message.TypeInt, Size: bits}}
-}
-
-func known(base string, kind kind, typ message.Type, scale int) knownType {
-	return knownType{base, kind, message.Column{Type: typ, Scale: scale}}
-}
-
-var knownTypes = map[string]knownType{
-	typeBoolean: known(typeBoolean, kindBool, message.TypeBool, 0),
-	"int8":      integer("int8", 8),
-	typeInt16:   integer(typeInt16, 16),
-	typeInt32:   integer(typeInt32, 32),
-	typeInt64:   integer(typeInt64, 64),
-	typeFloat:   {typeFloat, kindFloat, message.Column{Type: message.TypeFloat, Size: 32}},
-	typeDouble:  {typeDouble, kindFloat, message.Column{Type: message.TypeFloat, Size: 64}},
-	typeString:  known(typeString, kindString, message.TypeText, 0),
-	typeBytes:   {typeBytes, kindBytes, message.Column{Type: message.TypeBytes, Spelling: message.SpellingBase64}},
-	typeArray:   known(typeArray, kindArray, message.TypeArray, 0),
-	"map":       known("map", kindMap, message.TypeJSON, 0),
-
-	nameDecimal:         known(typeBytes, kindDecimal, message.TypeDecimal, 0),
-	nameVariableDecimal: known(typeStruct, kindVariableDecimal, message.TypeDecimal, 0),
-	nameBits:            known(typeBytes, kindBits, message.TypeBits, 0),
-	nameEnum:            known(typeString, kindEnum, message.TypeEnum, 0),
-	nameEnumSet:         known(typeString, kindString, message.TypeText, 0),
-	nameJSON:            known(typeString, kindJSON, message.TypeJSON, 0),
-	nameLtree:           known(typeString, kindString, message.TypeOther, 0),
-	nameUUID:            known(typeString, kindString, message.TypeUUID, 0),
-	nameXML:             known(typeString, kindString, message.TypeOther, 0),
-	nameGeometry:        known(typeStruct, kindGeometry, message.TypeOther, 0),
-	namePoint:           known(typeStruct, kindGeometry, message.TypeOther, 0),
-
-	"io.debezium.data.geometry.Geography": known(typeStruct, kindGeometry, message.TypeOther, 0),
-	"io.debezium.data.FloatVector":        known(typeArray, kindArray, message.TypeArray, 0),
-	"io.debezium.data.DoubleVector":       known(typeArray, kindArray, message.TypeArray, 0),
-
-	nameYear:                      integer(typeInt32, 16),
-	nameDate:                      known(typeInt32, kindDate, message.TypeDate, 0),
-	nameInterval:                  known(typeString, kindInterval, message.TypeInterval, 6),
-	nameZonedTime:                 known(typeString, kindZonedTime, message.TypeOther, 0),
-	nameZonedTimestamp:            known(typeString, kindInstant, message.TypeInstant, 6),
-	timePrefix + "Time":           known(typeInt32, kindTime, message.TypeTime, 3),
-	timePrefix + "MicroTime":      known(typeInt64, kindTime, message.TypeTime, 6),
-	timePrefix + "NanoTime":       known(typeInt64, kindTime, message.TypeTime, 9),
-	timePrefix + "Timestamp":      known(typeInt64, kindTimestamp, message.TypeTimestamp, 3),
-	timePrefix + "MicroTimestamp": known(typeInt64, kindTimestamp, message.TypeTimestamp, 6),
-	timePrefix + "NanoTimestamp":  known(typeInt64, kindTimestamp, message.TypeTimestamp, 9),
-	timePrefix + "MicroDuration":  known(typeInt64, kindDuration, message.TypeInterval, 6),
-	timePrefix + "NanoDuration":   known(typeInt64, kindDuration, message.TypeInterval, 9),
-	timePrefix + "IsoDate":        known(typeString, kindLocal, message.TypeDate, 0),
-	timePrefix + "IsoTime":        known(typeString, kindLocal, message.TypeTime, 6),
-	timePrefix + "IsoTimestamp":   known(typeString, kindLocal, message.TypeTimestamp, 6),
-
-	"org.apache.kafka.connect.data.Date":      known(typeInt32, kindDate, message.TypeDate, 0),
-	"org.apache.kafka.connect.data.Time":      known(typeInt32, kindTime, message.TypeTime, 3),
-	"org.apache.kafka.connect.data.Timestamp": known(typeInt64, kindTimestamp, message.TypeTimestamp, 3),
-}
-
 // maxBits is the longest Bits that is filled up with zeros. Debezium gives a varbit without a limit the
 // length 2147483647.
 const maxBits = 1 << 16
@@ -187,36 +49,36 @@ const maxBits = 1 << 16
 // describe returns how to read a field, and the column of the result. A type that mqb doesn't know is no
 // error yet, since all its values may be null.
 func (s *schema) describe(system message.System) (format, message.Column, error) {
-	typ, isKnown := knownTypes[cmp.Or(s.Name, s.Type)]
+	typ, isKnown := connect.Types[cmp.Or(s.Name, s.Type)]
 	switch {
-	case !isKnown && s.Type == typeString:
-		typ = knownTypes[typeString]
-	case !isKnown || typ.base != s.Type:
-		typ = knownType{kind: kindUnknown}
+	case !isKnown && s.Type == connect.String:
+		typ = connect.Types[connect.String]
+	case !isKnown || typ.Base != s.Type:
+		typ = connect.Type{Kind: connect.KindUnknown}
 	}
 
-	field, column := format{kind: typ.kind, base: s.Type, name: s.Name, scale: typ.column.Scale}, typ.column
+	field, column := format{kind: typ.Kind, base: s.Type, name: s.Name, scale: typ.Column.Scale}, typ.Column
 	column.Name, column.Nullable = s.Field, s.Optional
 
 	var err error
-	switch typ.kind {
-	case kindDecimal:
-		if field.scale, err = strconv.Atoi(s.Parameters[parameterScale]); err != nil || !isScale(int64(field.scale)) {
+	switch typ.Kind {
+	case connect.KindDecimal:
+		if field.scale, err = strconv.Atoi(s.Parameters[connect.ParameterScale]); err != nil || !isScale(int64(field.scale)) {
 			return field, column, errors.New("is a Decimal without a valid scale")
 		}
 
-		if digits, _ := strconv.Atoi(s.Parameters[parameterPrecision]); digits > 0 && digits >= field.scale {
+		if digits, _ := strconv.Atoi(s.Parameters[connect.ParameterPrecision]); digits > 0 && digits >= field.scale {
 			column.Size, column.Scale = digits, field.scale
 		}
-	case kindBits:
-		if length, _ := strconv.Atoi(s.Parameters[parameterLength]); length > 0 && length <= maxBits {
+	case connect.KindBits:
+		if length, _ := strconv.Atoi(s.Parameters[connect.ParameterLength]); length > 0 && length <= maxBits {
 			field.length, column.Size, column.Padded = length, length, true
 		}
-	case kindGeometry:
+	case connect.KindGeometry:
 		if system == message.SystemMySQL {
 			column.Type, column.Spelling = message.TypeBytes, message.SpellingBase64
 		}
-	case kindArray:
+	case connect.KindArray:
 		field.element, column.Element, err = s.describeElements(system)
 	}
 
@@ -232,17 +94,17 @@ func (s *schema) describeElements(system message.System) (*format, *message.Colu
 	switch {
 	case column.Element != nil:
 		column = *column.Element
-	case field.kind == kindJSON:
+	case field.kind == connect.KindJSON:
 		// An element stays in its string. Otherwise its null could be SQL's, and its array another dimension.
-		field.kind, column.Spelling = kindString, message.SpellingQuoted
+		field.kind, column.Spelling = connect.KindString, message.SpellingQuoted
 	}
 
 	return &field, &column, err
 }
 
-// newSchema returns the schema of a key of knownTypes.
+// newSchema returns the schema of a key of connect.Types.
 func newSchema(name string) schema {
-	if base := knownTypes[name].base; base != name {
+	if base := connect.Types[name].Base; base != name {
 		return schema{Type: base, Name: name, Version: 1, Optional: true}
 	}
 
@@ -257,14 +119,14 @@ type ColumnType struct{ schema schema }
 func ParseColumnType(text string) (ColumnType, error) {
 	if elements, isArray := strings.CutSuffix(text, "[]"); isArray {
 		element, err := ParseColumnType(elements)
-		return ColumnType{schema{Type: typeArray, Optional: true, Items: &element.schema}}, err
+		return ColumnType{schema{Type: connect.Array, Optional: true, Items: &element.schema}}, err
 	}
 
 	word, argument, hasArgument := strings.Cut(text, "(")
 	found := ""
-	for name, typ := range knownTypes {
+	for name, typ := range connect.Types {
 		// Kafka's own Date, Time and Timestamp equal those of Debezium.
-		if strings.EqualFold(shortName(name), word) && typ.kind != kindArray {
+		if strings.EqualFold(shortName(name), word) && typ.Kind != connect.KindArray {
 			found = max(found, name)
 		}
 	}
@@ -274,7 +136,7 @@ func ParseColumnType(text string) (ColumnType, error) {
 	}
 
 	typ := newSchema(found)
-	parameter := map[string]string{nameDecimal: parameterScale, nameBits: parameterLength}[found]
+	parameter := map[string]string{connect.NameDecimal: connect.ParameterScale, connect.NameBits: connect.ParameterLength}[found]
 	if parameter == "" {
 		if hasArgument {
 			return ColumnType{}, fmt.Errorf("%s takes no number", word)
