@@ -152,6 +152,8 @@ type Notation struct {
 	DecimalComma bool
 	// DateOrder is "DMY" or "MDY" for dates such as 03.04.2026 and 4/3/2026, or "" if there are none.
 	DateOrder string
+	// AmbiguousPoint means that 1.250 is not a number, because other cells have decimal commas.
+	AmbiguousPoint bool `json:",omitempty"`
 }
 
 // Index returns the index of the column with a name, or -1.

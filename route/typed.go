@@ -12,6 +12,15 @@ func (s *Spec) HasOnlyTypedOutputs() bool {
 	return len(outputs) > 0 && !slices.ContainsFunc(outputs, func(leg OutputLeg) bool { return !leg.Endpoint.sink.Typed })
 }
 
+// MayConvertCells reports whether an output or a middleware may turn the text of a cell into a number.
+func (s *Spec) MayConvertCells() bool {
+	converts := func(leg OutputLeg) bool {
+		return leg.Endpoint.sink.Typed && !leg.Endpoint.sink.Schemaless || len(leg.Endpoint.Middlewares) > 0
+	}
+
+	return len(s.Input.Middlewares)+len(s.Output.Middlewares) > 0 || slices.ContainsFunc(s.Outputs(), converts)
+}
+
 // MayKeepLineBreaks reports whether a row need not be one line, because no other program reads it.
 // The config of a middleware that takes rows apart is a RowUnpacker.
 func (s *Spec) MayKeepLineBreaks() bool {

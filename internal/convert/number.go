@@ -191,6 +191,10 @@ func (c *Converter) numberText(v Value, to *message.Column) ([]byte, error) {
 	}
 
 	text := bytes.TrimSpace(v.Text)
+	if v.notation().AmbiguousPoint && MayGroupThousands(text, '.') {
+		return nil, v.refuse("set csv.decimal_comma: true or csv.decimal_point: true on the input", "whose point may separate thousands, since the file has decimal commas")
+	}
+
 	if !v.notation().DecimalComma {
 		return text, nil
 	}

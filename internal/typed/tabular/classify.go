@@ -176,6 +176,10 @@ func (c *classifier) localCell(raw []byte, from *message.Column) shape {
 		}
 	}
 
+	if from.Notation.AmbiguousPoint && convert.MayGroupThousands(text, '.') {
+		return textShape
+	}
+
 	if !from.Notation.DecimalComma {
 		return c.numberCell(text)
 	}

@@ -20,7 +20,7 @@ const floatDigits, doubleDigits = 6, 15
 
 // readsPlainly reports whether the column takes values of a source column like those of plain JSON.
 func readsPlainly(t *catalog.ColumnType, from *message.Column) bool {
-	if from.Spelling == message.SpellingExtendedJSON || from.Notation != nil && from.Notation.DecimalComma && !t.IsText() {
+	if from.Spelling == message.SpellingExtendedJSON || from.Notation != nil && (from.Notation.DecimalComma || from.Notation.AmbiguousPoint) && !t.IsText() {
 		return false
 	}
 
