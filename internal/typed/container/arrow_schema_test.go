@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/internal/typed/arrowschema"
 )
 
 func FuzzArrowSchemasGetAShortVerdict(f *testing.F) {
@@ -21,7 +23,7 @@ func FuzzArrowSchemasGetAShortVerdict(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, encoded []byte) {
 		err := checkArrowSchema(encoded)
-		if len(encoded) < 8 && !errors.Is(err, errArrowSchema) || err != nil && len(err.Error()) > 1100 {
+		if len(encoded) < 8 && !errors.Is(err, arrowschema.ErrDamaged) || err != nil && len(err.Error()) > 1100 {
 			t.Errorf("got %v", err)
 		}
 	})

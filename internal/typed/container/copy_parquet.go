@@ -11,6 +11,9 @@ import (
 
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/mqbridge/mqb/internal/typed/arrowschema"
+	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 )
 
 // A row group is small if it is below both numbers.
@@ -20,7 +23,7 @@ const (
 )
 
 // schemaKeys are the metadata in which other writers repeat the schema. Their readers would hide a new column.
-var schemaKeys = []string{arrowSchemaKey, "org.apache.spark.sql.parquet.row.metadata", "parquet.avro.schema", "avro.schema", "iceberg.schema"}
+var schemaKeys = []string{arrowschema.Key, "org.apache.spark.sql.parquet.row.metadata", "parquet.avro.schema", "avro.schema", "iceberg.schema"}
 
 // parquetCopier writes the row groups of several files under one footer.
 type parquetCopier struct {
@@ -59,7 +62,8 @@ func inheritMetadata(footer *format.FileMetaData, model, base *io.SectionReader)
 	}
 
 	for _, entry := range existing.KeyValueMetadata {
-		isStale := slices.Contains(schemaKeys, entry.Key) && !isSame
+		// The records of a file in Spark's legacy calendar are written again in today's.
+		isStale := slices.Contains(schemaKeys, entry.Key) && !isSame || sparkcalendar.MarksLegacy(entry.Key, entry.Value)
 		if !isStale && !slices.ContainsFunc(footer.KeyValueMetadata, func(own format.KeyValue) bool { return own.Key == entry.Key }) {
 			footer.KeyValueMetadata = append(footer.KeyValueMetadata, entry)
 		}

@@ -15,6 +15,7 @@ type element struct {
 	length     int         // of a FIXED_LEN_BYTE_ARRAY
 	logical    logicalType
 	childCount int
+	writer     writerType
 
 	// The schema's builder sets these.
 	children []*element
@@ -111,6 +112,7 @@ func readElement(t *thriftReader) *element {
 	e := &element{physical: noType}
 	var converted logicalType
 	var scale, precision int
+	var isAnnotated bool
 
 	t.readStruct(func(field int) {
 		switch field {
@@ -125,13 +127,13 @@ func readElement(t *thriftReader) *element {
 		case 5:
 			e.childCount = t.readCount()
 		case 6:
-			converted = convertedTypes[deprecated.ConvertedType(t.readInt32())]
+			converted, isAnnotated = convertedTypes[deprecated.ConvertedType(t.readInt32())], true
 		case 7:
 			scale = t.readInt32()
 		case 8:
 			precision = t.readInt32()
 		case 10:
-			e.logical = readLogicalType(t)
+			e.logical, isAnnotated = readLogicalType(t), true
 		}
 	})
 
@@ -141,6 +143,10 @@ func readElement(t *thriftReader) *element {
 
 	if e.logical.kind == logicalNone {
 		e.logical = converted
+	}
+
+	if isAnnotated && e.logical.kind == logicalNone {
+		e.writer = unknownType("a type of a newer Parquet version")
 	}
 
 	if e.childCount > 0 {

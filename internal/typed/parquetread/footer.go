@@ -29,6 +29,7 @@ type footer struct {
 	elements  []*element
 	rows      int64
 	createdBy string
+	metadata  writerMetadata
 }
 
 // chunk is where a row group has the pages of a column.
@@ -57,6 +58,8 @@ func (f *footer) read(file *source, memory *budget) {
 			claimedRows = t.readInt64()
 		case 4:
 			firstGroup = f.countRows(&t)
+		case 5:
+			t.readList(func(int64) { f.metadata.readEntry(&t) })
 		case 6:
 			f.createdBy = t.readString()
 		case 8:

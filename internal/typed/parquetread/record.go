@@ -153,9 +153,20 @@ func (a *assembler) takeAbsent(n *node, absent levels) bool {
 		if found := c.take(); found != absent {
 			failLevels(found)
 		}
+
+		if n.padding > 0 && c.highest.repetition >= n.padding {
+			a.skipPadding(c, levels{n.padding, absent.definition})
+		}
 	}
 
 	return true
+}
+
+// skipPadding skips the entries that DuckDB writes for the elements of a fixed-size array that is null.
+func (a *assembler) skipPadding(c *column, padding levels) {
+	for c.peek().repetition >= padding.repetition && c.peek().definition == padding.definition {
+		a.skipEntry(c)
+	}
 }
 
 func failLevels(found levels) {
@@ -244,18 +255,22 @@ func (a *assembler) appendKey(dst []byte, key *node, repetition int32) []byte {
 	return slices.Delete(jsontext.AppendString(dst, dst[start:]), start, len(dst))
 }
 
-// skipEntries skips the rest of a list in a refused record. A few bytes can claim billions of entries, so
-// it gives up when they wouldn't fit into memory.
+// skipEntries skips the rest of a list in a refused record.
 func (a *assembler) skipEntries(n *node) {
-	const entryBytes = 16
-
 	for _, c := range n.columns {
 		for a.peek(c).repetition >= n.entries.repetition {
-			if a.skipped++; a.skipped > a.memory.limit/entryBytes {
-				a.memory.refuse("a record of at least " + wording.Count(a.skipped, "value"))
-			}
-
-			c.skipEntry()
+			a.skipEntry(c)
 		}
 	}
+}
+
+// skipEntry gives up when the skipped entries wouldn't fit into memory, since a few bytes can claim billions.
+func (a *assembler) skipEntry(c *column) {
+	const entryBytes = 16
+
+	if a.skipped++; a.skipped > a.memory.limit/entryBytes {
+		a.memory.refuse("a record of at least " + wording.Count(a.skipped, "value"))
+	}
+
+	c.skipEntry()
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -106,12 +107,38 @@ func spellInterval(dst, value []byte) ([]byte, error) {
 	return spell.Interval(dst, int64(months), int64(days), 0, int64(millis)*1e6), nil
 }
 
-// spellInt96 reads the nanoseconds of a day, and a Julian day.
-func spellInt96(dst, value []byte) ([]byte, error) {
+func spellSignedInterval(dst, value []byte) ([]byte, error) {
+	return spell.Interval(dst, signed(value[:4]), signed(value[4:8]), 0, signed(value[8:])*1e6), nil
+}
+
+// int128Speller reads the little-endian integers of polars. Like decimals, they become strings.
+func int128Speller(isSigned bool) speller {
+	return func(dst, value []byte) ([]byte, error) {
+		var number [1 + 16]byte
+		copy(number[1:], value)
+		slices.Reverse(number[1:])
+
+		if isSigned {
+			return spell.DecimalBytes(dst, number[1:], 0), nil
+		}
+
+		return spell.DecimalBytes(dst, number[:], 0), nil
+	}
+}
+
+func int96Speller(appendTime func(dst []byte, seconds, nanos int64) []byte) speller {
+	return func(dst, value []byte) ([]byte, error) {
+		seconds, nanos := splitInt96(value)
+		return appendTime(dst, seconds, nanos), nil
+	}
+}
+
+// splitInt96 reads the nanoseconds of a day, and a Julian day.
+func splitInt96(value []byte) (seconds, nanos int64) {
 	const julianEpoch, secondsPerDay, earliest = 2440588, 86400, math.MinInt64 / 1_000_000
 
-	nanos := signed(value[:8])
-	seconds := (signed(value[8:])-julianEpoch)*secondsPerDay + nanos/1e9
+	nanos = signed(value[:8])
+	seconds = (signed(value[8:])-julianEpoch)*secondsPerDay + nanos/1e9
 	nanos %= 1e9
 
 	// Spark adds the Julian epoch to microseconds in 64 bits, which overflows for its last 6,700 years. The
@@ -121,7 +148,7 @@ func spellInt96(dst, value []byte) ([]byte, error) {
 		seconds, nanos = micros/1e6, micros%1e6*1e3
 	}
 
-	return spell.Timestamp(dst, seconds, nanos), nil
+	return seconds, nanos
 }
 
 func decimalSpeller(scale int) speller {

@@ -2,6 +2,7 @@ package parquetread
 
 import (
 	"fmt"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -18,6 +19,7 @@ type node struct {
 	kind       nodeKind
 	isOptional bool
 	definition int32     // below this level, the value is null
+	padding    int32     // if not 0, the least repetition of the entries that skipPadding skips
 	entries    levels    // of a list or map: below the definition it is empty, and the repetition continues it
 	label      []byte    // of a field: ,"name":
 	children   []*node   // the fields, the element, or key and value
@@ -57,6 +59,8 @@ func buildSchema(f *footer, memory *budget) *node {
 	if b.link(root, 1); len(b.unlinked) > 0 {
 		failDamaged("its schema has fields without a parent")
 	}
+
+	f.applyMetadata(memory)
 
 	record := b.buildStruct(root)
 	record.columns = b.columns
@@ -148,6 +152,9 @@ func (b *schemaBuilder) buildValue(e *element) (n *node) {
 	}
 
 	n.definition, n.columns = e.levels.definition, b.columns[first:]
+	if strings.HasPrefix(b.createdBy, "DuckDB") {
+		n.padding = e.levels.repetition + 1
+	}
 
 	return n
 }
@@ -176,11 +183,16 @@ func (b *schemaBuilder) buildStruct(e *element) *node {
 	return n
 }
 
-// buildList follows the backward-compatibility rules of the format's LogicalTypes.md.
+// hasTwoLevels reports whether the only child of a list is its element. It follows the backward-compatibility
+// rules of the format's LogicalTypes.md.
+func hasTwoLevels(list *element) bool {
+	entry := list.children[0]
+	return len(entry.children) != 1 || entry.children[0].isRepeated() || entry.name == "array" || entry.name == list.name+"_tuple"
+}
+
 func (b *schemaBuilder) buildList(e *element) *node {
 	entry := repeatedChild(e)
-	isElement := len(entry.children) != 1 || entry.children[0].isRepeated() || entry.name == "array" || entry.name == e.name+"_tuple"
-	if isElement {
+	if hasTwoLevels(e) {
 		return listOf(entry, b.buildValue(entry))
 	}
 

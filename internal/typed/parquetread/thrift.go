@@ -1,5 +1,7 @@
 package parquetread
 
+import "slices"
+
 // The types of Thrift's compact protocol.
 const (
 	thriftTrue = iota + 1
@@ -90,6 +92,15 @@ func (t *thriftReader) readString() string {
 	t.input.memory.reserve(length, "a name")
 
 	return string(t.input.take(length))
+}
+
+// readBytes is readString for a long value, which the caller frees.
+func (t *thriftReader) readBytes(buffer *[]byte) {
+	t.consume(thriftBinary, thriftBinary)
+
+	for part := range slices.Chunk(t.input.memory.resize(buffer, t.readLength(), "the metadata"), 4<<10) {
+		copy(part, t.input.take(int64(len(part))))
+	}
 }
 
 // readStruct calls visit for each field. It skips the values that visit doesn't read.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/parquet-go/parquet-go/format"
 
@@ -58,7 +59,33 @@ func scalarType(e *element, createdBy string) (message.Column, speller) {
 
 	description.Native = cmp.Or(e.logical.String(), e.physical.String())
 
-	return description, speller
+	return withWriterType(e, description, speller)
+}
+
+// withWriterType corrects the type of a leaf by the metadata of its file.
+func withWriterType(e *element, description message.Column, stored speller) (message.Column, speller) {
+	writer := e.writer
+	if e.physical == format.Int96 && (writer.unit.Type == message.TypeInstant || writer.legacyZone != nil) {
+		description.Type, stored = message.TypeInstant, int96Speller(spell.Instant)
+		if writer.unit.Tick >= time.Microsecond {
+			description.Scale = 6
+		}
+	}
+
+	switch {
+	case writer.legacyZone != nil && description.Type == message.TypeDate:
+		return description, spellLegacyDate
+	case writer.legacyZone != nil:
+		return description, legacyInstantSpeller(writer.legacyZone, e.logical.scale)
+	case writer.isInt128 && e.logical.kind == logicalNone && widthOf(e) == 16:
+		return message.Column{Type: message.TypeInt, Size: 128, Unsigned: !writer.isSigned, Native: "Int128"}, int128Speller(writer.isSigned)
+	case writer.isSigned && description.Type == message.TypeInterval:
+		return description, spellSignedInterval
+	case writer.name != "" && e.isInteger():
+		description.Unit, description.Native = writer.unit, description.Native+", "+writer.name
+	}
+
+	return description, stored
 }
 
 // annotatedType returns no speller if the annotation doesn't fit the stored type.
@@ -89,7 +116,7 @@ func storedType(e *element) (message.Column, speller) {
 	case format.Int32, format.Int64:
 		return message.Column{Type: message.TypeInt, Size: 8 * width}, spellSigned
 	case format.Int96:
-		return message.Column{Type: message.TypeTimestamp, Scale: 9}, spellInt96
+		return message.Column{Type: message.TypeTimestamp, Scale: 9}, int96Speller(spell.Timestamp)
 	case format.Float:
 		return message.Column{Type: message.TypeFloat, Size: 32}, spellFloat32
 	case format.Double:
@@ -113,7 +140,7 @@ func integerType(l logicalType, bits int) (message.Column, speller) {
 	case l.kind == logicalDate && bits == 32:
 		return message.Column{Type: message.TypeDate}, spellDate
 	case l.kind == logicalTime && l.scale > 0:
-		return message.Column{Type: message.TypeTime, Scale: l.scale}, timeSpeller(spell.Time, l.scale)
+		return message.Column{Type: message.TypeTime, Scale: l.scale, InUTC: l.isUTC}, timeSpeller(spell.Time, l.scale)
 	case isTimestamp && l.isUTC:
 		return message.Column{Type: message.TypeInstant, Scale: l.scale}, timeSpeller(spell.Instant, l.scale)
 	case isTimestamp:

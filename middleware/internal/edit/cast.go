@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/internal/typed/spell"
 	"github.com/mqbridge/mqb/message"
@@ -25,7 +26,7 @@ type castConfig struct {
 	columns []message.Column
 }
 
-const castTypeList = `int, float, decimal, "decimal(12,2)", bool, string, json, uuid, date, timestamp or timestamptz`
+const castTypeList = `int, float, decimal, "decimal(12,2)", bool, string, json, uuid, date, timestamp, timestamptz or interval`
 
 func (*castConfig) Summary() string {
 	return "Converts fields to a type, for example `cast: {age: int, price: \"decimal(12,2)\"}`. The types are " + castTypeList + ". " +
@@ -40,6 +41,7 @@ var (
 		"int": {Type: message.TypeInt, Size: 64}, "float": {Type: message.TypeFloat, Size: 64}, "decimal": {Type: message.TypeDecimal},
 		"bool": {Type: message.TypeBool}, "string": {Type: message.TypeText}, "json": {Type: message.TypeJSON}, "uuid": {Type: message.TypeUUID},
 		"date": {Type: message.TypeDate}, "timestamp": {Type: message.TypeTimestamp, Scale: microDigits}, "timestamptz": {Type: message.TypeInstant, Scale: microDigits},
+		"interval": {Type: message.TypeInterval, Scale: nanoDigits},
 	}
 	castAliases = map[string]string{
 		"integer": "int", "bigint": "int", "int64": "int", "double": "float", "float64": "float", "number": "decimal", "numeric": "decimal",
@@ -71,9 +73,9 @@ func (c *castConfig) Validate() error {
 
 func (c *castConfig) open(w worker) connectors.Middleware {
 	values := &caster{config: c, converter: newConverter()}
-	fields := FieldList{Fields: keysOf(c.Types), OnMissing: onWarn}
+	list := FieldList{Fields: keysOf(c.Types), OnMissing: onWarn}
 
-	return fields.openConversion(w, conversion{
+	return list.openConversion(w, conversion{
 		appendValue: values.appendValue, result: func(rule int) message.Column { return c.columns[rule] }, change: converted,
 	})
 }
@@ -86,6 +88,7 @@ type caster struct {
 	converter  convert.Converter
 	containers scalar.Converter
 	texts      textReader
+	intervals  fields.Reader
 }
 
 func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
@@ -96,6 +99,8 @@ func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
 		return jsontext.AppendString(dst, text), nil
 	case message.TypeJSON:
 		return c.appendJSON(dst, m)
+	case message.TypeInterval:
+		return c.appendInterval(dst, m)
 	}
 
 	if value, err := c.converter.Convert(m.value, m.column, to); err == nil {
@@ -110,6 +115,21 @@ func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
 	}
 
 	return dst, fmt.Errorf("can't be converted to %s exactly%s", c.config.Types[m.rule].Value, hint)
+}
+
+var errNoInterval = errors.New(`is neither a duration with a known unit, nor a text such as "2 days 00:01:30"`)
+
+func (c *caster) appendInterval(dst []byte, m match) ([]byte, error) {
+	if isEmptyCell(m.value, m.column) {
+		return append(dst, null...), nil
+	}
+
+	span, ok := c.intervals.Interval(fields.Value{JSON: m.value, From: m.column})
+	if !ok {
+		return dst, errNoInterval
+	}
+
+	return spell.Interval(dst, span.Months, span.Days, span.Seconds, span.Nanos), nil
 }
 
 var errNoJSON = errors.New("doesn't contain JSON")

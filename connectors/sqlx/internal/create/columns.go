@@ -130,6 +130,10 @@ func (c *inferredColumn) settleType(plan *Plan) {
 	if plan != nil {
 		plan.useGuess(c)
 	}
+
+	if plan != nil && plan.Config.InfersTypes() {
+		c.source = withTimeType(c.source, plan.converter.Target)
+	}
 }
 
 // addTable adds all columns of a table, since a delete or an update may lack their fields.
@@ -234,7 +238,7 @@ func (f *columnFinder) describeExtended(value gjson.Result, rest *message.Column
 
 // commonColumn describes the values of two columns, such as those of two versions of a table.
 func commonColumn(a, b message.Column, system message.System) message.Column {
-	if a.Type == b.Type && a.Native == b.Native {
+	if a.Type == b.Type && a.Native == b.Native && a.Unit.Type == b.Unit.Type {
 		return a
 	}
 
@@ -256,6 +260,9 @@ func commonColumn(a, b message.Column, system message.System) message.Column {
 		return a
 	case both(message.TypeInt, message.TypeBool) && !a.Unsigned && !b.Unsigned:
 		common.Type, common.Size = message.TypeInt, 64
+		if a.Unit.Type == b.Unit.Type {
+			common.Unit = a.Unit
+		}
 	case both(message.TypeFloat):
 		common.Type, common.Size = message.TypeFloat, 64
 	case both(message.TypeInt, message.TypeDecimal, message.TypeFloat):
