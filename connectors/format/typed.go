@@ -63,7 +63,12 @@ func (c Config) validateSchema(side route.Side) (errs []error) {
 
 	if side == route.Input || !c.IsTyped() {
 		for _, key := range c.schema().Keys() {
-			errs = append(errs, fmt.Errorf("%s: has an effect only on an output with format: parquet or avro", key))
+			formats := "parquet or avro"
+			if key == "compatibility" {
+				formats = Parquet
+			}
+
+			errs = append(errs, fmt.Errorf("%s: has an effect only on an output with format: %s", key, formats))
 		}
 
 		return errs
@@ -71,6 +76,10 @@ func (c Config) validateSchema(side route.Side) (errs []error) {
 
 	if c.Format == Avro && c.Compression == "lz4" {
 		errs = append(errs, errors.New("compression: Avro has no lz4 (use snappy, zstd, gzip or none)"))
+	}
+
+	if c.Format == Avro && c.schema().Compatibility != "" {
+		errs = append(errs, errors.New("compatibility: has an effect only with format: parquet (for Avro, choose types with schema)"))
 	}
 
 	if err := c.schema().Validate(); err != nil {

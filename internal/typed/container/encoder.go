@@ -55,7 +55,7 @@ func (o Options) newReporting(state []byte) (*tabular.Encoder, error) {
 		return nil, err
 	}
 
-	encoder.Log = o.Log
+	encoder.Log, encoder.WarnsOfSpark = o.Log, o.Format == Parquet
 	encoder.ReportRounded(o.Rounded)
 
 	return encoder, nil

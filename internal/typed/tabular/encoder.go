@@ -23,9 +23,14 @@ const (
 type Encoder struct {
 	// Log gets warnings about changes that a file can't express. It may be nil.
 	Log *slog.Logger
+	// History may be replaced by that of other encoders.
+	History *History
+	// WarnsOfSpark is for formats that have the setting compatibility.
+	WarnsOfSpark bool
 
-	backend Backend
-	parser  parser
+	settings Settings
+	backend  Backend
+	parser   parser
 	// ended is the schema after the last EndFiles, and current that of the open set.
 	ended, current *schema
 	files          []io.Writer
@@ -33,7 +38,8 @@ type Encoder struct {
 	hasBegun       bool // the backend has the schema
 	isFrozen       bool
 
-	warned *warnings
+	warned    *warnings
+	lastTable *message.Table
 }
 
 // warnings are those that were logged.
@@ -74,10 +80,10 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 		}
 	}
 
-	initial := &schema{root: root}
+	initial := newSchema(root, settings)
 	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
 
-	return &Encoder{backend: backend, parser: parser, ended: initial, current: initial, warned: new(warnings)}, nil
+	return &Encoder{History: new(History), settings: settings, backend: backend, parser: parser, ended: initial, current: initial, warned: new(warnings)}, nil
 }
 
 // ReportRounded sets the function that gets the column of each value that is rounded without on_inexact.
@@ -134,6 +140,11 @@ func (e *Encoder) accept(payload []byte, table *message.Table) error {
 
 func (e *Encoder) appendAccepted(file int, payload []byte, row message.Row) error {
 	e.parser.given.Rounded().End(nil)
+	if row.Table != e.lastTable {
+		e.lastTable = row.Table
+		e.checkUnits(e.current.bind(row.Table))
+	}
+
 	jsonNulls := e.readNotes(row)
 	if e.hasBegun {
 		return e.write(file, jsonNulls)
@@ -176,7 +187,7 @@ func (e *Encoder) widenFor(payload []byte, table *message.Table, refusal error) 
 		return &typed.RecordError{Err: err}
 	}
 
-	wider := &schema{root: root}
+	wider := newSchema(root, e.settings)
 	if err := e.parse(wider, payload, table, false); err != nil {
 		return &typed.RecordError{Err: err}
 	}
@@ -270,12 +281,16 @@ func (e *Encoder) write(file int, jsonNulls []uint32) error {
 
 // begin settles the schema of the set, and writes the sample.
 func (e *Encoder) begin() error {
-	if err := e.backend.Begin(e.current.root.describe().Nested.Fields); err != nil {
+	if err := e.backend.Begin(e.settings.fileSchema(e.current.root).describe().Nested.Fields); err != nil {
 		return err
 	}
 
 	if e.Log != nil {
 		e.warnOfLostTypes(e.ended.root, e.current.root, "")
+	}
+
+	if e.WarnsOfSpark {
+		e.warnOfSpark()
 	}
 
 	e.hasBegun = true
@@ -333,15 +348,26 @@ func (e *Encoder) State() []byte { return marshalState(e.ended.root) }
 
 // schema is a root field, and a cache of its bindings.
 type schema struct {
-	root   *field
+	root *field
+	// stored is the root with the types that values are converted to.
+	stored *field
 	tables map[*message.Table]*tableBinding
 	last   *tableBinding
 }
 
+func newSchema(root *field, settings Settings) *schema {
+	if settings.isForSpark() {
+		return &schema{root: root, stored: root.forSpark()}
+	}
+
+	return &schema{root: root, stored: root}
+}
+
 type tableBinding struct {
-	table     *message.Table
-	root      binding
-	isCovered bool
+	table           *message.Table
+	root            binding
+	isCovered       bool
+	hasCheckedUnits bool
 }
 
 // maxBoundFields bounds the cache, since transforms make a table for each set of changed columns.
@@ -357,7 +383,7 @@ func (s *schema) bind(table *message.Table) *tableBinding {
 	}
 
 	s.last = &tableBinding{table: table}
-	s.last.root, s.last.isCovered = bind(s.root, nil, tableSource(table))
+	s.last.root, s.last.isCovered = bind(s.stored, nil, tableSource(table))
 	s.last.root.nameParts()
 	if s.tables == nil || len(s.tables)*s.last.root.size > maxBoundFields {
 		s.tables = map[*message.Table]*tableBinding{}

@@ -47,6 +47,8 @@ func unfit(raw []byte, target *field) error {
 	switch {
 	case target.isPinned:
 		advice = "the type is from the existing file: change the value, or write to another file"
+	case target.isReplaced:
+		advice = "the type is from compatibility: spark; set on_inexact: round, or give the field the type string with the setting schema"
 	case target.shape.has(kindTimestamp|kindInstant) && target.column.Scale == nanoseconds && isFarYear(unquoted(raw)):
 		advice = "nanoseconds reach from 1677 to 2262: give the field the type " + strings.Replace(name, "(ns)", "(us)", 1) + " with the setting schema"
 	}

@@ -25,6 +25,8 @@ type field struct {
 	isGiven bool
 	// isPinned means that an existing file has given the type, and not the settings.
 	isPinned bool
+	// isReplaced means that the setting compatibility has chosen the type.
+	isReplaced bool
 	// children are the members of a struct, the element of a list, or the key and the value of a map.
 	children []*field
 	indexes  map[string]int // of the members

@@ -177,7 +177,7 @@ func (p *parser) convert(target *binding, slot uint32, raw []byte) error {
 	}
 
 	converter, name := &p.exact, ""
-	if target.isGiven {
+	if target.isGiven || target.isReplaced {
 		converter, name = &p.given, target.roundedName
 	}
 

@@ -14,6 +14,8 @@ type Settings struct {
 	Schema    route.Ordered `yaml:"schema" doc:"Output: the types of fields, in the order of their columns, such as {id: int64, price: \"decimal(12,2)\"}. Other fields get their types from the input or from their values."`
 	Bytes     string        `yaml:"bytes" default:"text" enum:"text|base64|hex" doc:"Output: how a string spells a field that has the type bytes in schema. text: the string's own bytes. Inputs with types need no setting."`
 	OnInexact string        `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its type in schema would change, such as 1.005 in decimal(12,2). fail applies on_error to the record. round stores the nearest value. Unset, only negligible digits are rounded."`
+
+	Compatibility string `yaml:"compatibility" enum:"spark" doc:"Output, Parquet: spark writes only types that Spark reads. UUIDs, times of day and columns without values become strings. Timestamps have at most microseconds. A finer one is a bad record, unless on_inexact is round."`
 }
 
 // Keys returns the keys that differ from their defaults.
@@ -30,6 +32,10 @@ func (s Settings) Keys() (keys []string) {
 		keys = append(keys, "on_inexact")
 	}
 
+	if s.Compatibility != "" {
+		keys = append(keys, "compatibility")
+	}
+
 	return keys
 }
 
@@ -41,6 +47,8 @@ func (s Settings) Validate() error {
 		return err
 	case slices.Contains(s.Keys(), "bytes") && !hasBytes(root):
 		return errors.New("bytes: no field of schema has the type bytes (add one, or remove the setting)")
+	case s.isForSpark():
+		return checkGivenForSpark(root)
 	case s.OnInexact == "round" && len(s.Schema) == 0:
 		return errors.New("on_inexact: only the types in schema round values (add schema, or remove the setting)")
 	}
