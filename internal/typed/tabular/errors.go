@@ -77,7 +77,7 @@ func shorten(text string) string {
 // checkObject says why a payload is not a JSON object.
 func checkObject(payload []byte) error {
 	if at, problem := jsontext.Check(payload); problem != jsontext.OK {
-		return fmt.Errorf("the payload is not JSON: %s at byte %d (a file with columns takes JSON objects)", problem, at)
+		return fmt.Errorf("the payload is not JSON: %s at %s (a file with columns takes JSON objects)", problem, jsontext.Place(payload, at))
 	}
 
 	if _, ok := jsontext.NewMembers(payload); !ok {
