@@ -1,6 +1,7 @@
 package changes
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -63,8 +64,11 @@ func SameName(a, b string) bool {
 // FoldName returns the form that all names share for which SameName is true.
 func FoldName(name string) string { return string(appendFolded(nil, name)) }
 
+// UnnamedColumn is the column for a field without a name, such as the index in a CSV file of pandas.
+const UnnamedColumn = "_unnamed"
+
 func appendFolded(dst []byte, name string) []byte {
-	for _, letter := range strings.TrimSpace(name) {
+	for _, letter := range cmp.Or(strings.TrimSpace(name), UnnamedColumn) {
 		if unicode.IsSpace(letter) {
 			letter = '_'
 		}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -120,7 +121,7 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 	encodeRow := func(payload string) ([]byte, tx.Kind, error) {
 		batch := message.NewBatch()
 		batch.Append([]byte(payload), 0, 1)
-		return encode.NewRowEncoder(target, &config.Endpoint{URL: url}, &connectors.Claim{}, nil, nil).AppendRow(nil, batch, 0)
+		return encode.NewRowEncoder(target, &config.Endpoint{URL: url}, &connectors.Claim{Log: slog.New(slog.DiscardHandler)}, &encode.Warnings{}, nil).AppendRow(nil, batch, 0)
 	}
 
 	conn := harness.PostgresConnect(t, url)

@@ -308,7 +308,12 @@ func (p *Plan) assignColumn(field *plannedField, isNull bool) (err error) {
 		return nil
 	}
 
-	if field.column, err = p.addColumn(field.name); isNull || p.Config.ExtraColumn != "" {
+	name := field.name
+	if name == "" && !isNull && p.Config.InfersTypes() && p.Config.ExtraColumn == "" {
+		name = changes.UnnamedColumn
+	}
+
+	if field.column, err = p.addColumn(name); isNull || p.Config.ExtraColumn != "" {
 		return nil
 	}
 

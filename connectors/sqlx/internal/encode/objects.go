@@ -75,16 +75,17 @@ type fieldTarget struct {
 var errNoColumns = errors.New("no field of the payload has a column")
 
 // NewRowEncoder returns the encoder of a transaction with columns: auto. edits is nil if each message is a new row.
-func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, dropped *connectors.DroppedLog, edits *changes.Reader) tx.Encoder {
+func NewRowEncoder(x *Target, cfg *config.Endpoint, claim *connectors.Claim, warnings *Warnings, edits *changes.Reader) tx.Encoder {
 	e := newObjectEncoder(x, func(name string) *atomic.Int64 {
 		if slices.Contains(x.Table.Generated, name) {
 			return claim.Dropped.CounterAt(connectors.DropSite{IsIntended: true}, name)
 		}
 
-		return dropped.Counter(claim, x.Table.Name, name, "add the column, or set on_schema_change: evolve or extra_column")
+		return warnings.dropped.Counter(claim, x.Table.Name, name, "add the column, or set on_schema_change: evolve or extra_column")
 	})
 	claim.NoteColumns(x.Table.Name, x.names.Has)
 	e.Configure(cfg, claim.Rounded)
+	e.reportAmbiguous = func(column, problem string) { warnings.logAmbiguous(claim.Log, column, problem) }
 	e.skipsNulls, e.isEmptyCellNull = cfg.FitsTable(), cfg.InfersTypes()
 	if cfg.Dialect() != dialect.Postgres {
 		e.copy, e.literals = false, cfg.Dialect().Literals()

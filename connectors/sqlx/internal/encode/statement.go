@@ -57,7 +57,7 @@ func checkJSON(payload []byte) error {
 		return nil
 	}
 
-	return fmt.Errorf("%w: %s at byte %d", errNotJSON, problem, at)
+	return fmt.Errorf("%w: %s at %s", errNotJSON, problem, jsontext.Place(payload, at))
 }
 
 // NewStatementEncoder creates an encoder. types are the types of the values, in order.

@@ -27,6 +27,8 @@ type values struct {
 	converter convert.Converter
 	// rounding is for values within expressions, where a cast such as ::date asks for it.
 	rounding convert.Converter
+	// reportAmbiguous gets the results of findAmbiguity. It may be nil.
+	reportAmbiguous func(column, problem string)
 
 	text     []byte // scratch: a single value
 	elements []byte // scratch: a JSON array
@@ -115,6 +117,10 @@ func (e *values) convert(v fieldValue, to *catalog.ColumnType) (convert.Value, e
 	value, err := e.converter.Read(v.raw, v.from)
 	if err != nil {
 		return value, err
+	}
+
+	if problem := e.findAmbiguity(value, to); problem != "" && e.reportAmbiguous != nil {
+		e.reportAmbiguous(to.Field.Name, problem)
 	}
 
 	return e.fit(value, to)

@@ -91,12 +91,18 @@ func (o *Postgres) Inspect(ctx context.Context, look func(*pgx.Conn) error) erro
 func WithDetail(err error) error {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Detail+pg.Where != "" {
 		err = fmt.Errorf("%w: %s", err, cmp.Or(pg.Detail, pg.Where))
+		if place := valuePlace.FindStringSubmatch(pg.Where); place != nil && pg.Detail != "" {
+			err = fmt.Errorf("%w (%s)", err, place[1])
+		}
 	}
 
 	return fault.Reword(err, func(text string) string {
 		return stageTable.ReplaceAllString(stageLine.ReplaceAllString(text, ""), "(temporary table)")
 	})
 }
+
+// valuePlace finds the column of a refused value. The details of a bad array or JSON text lack it.
+var valuePlace = regexp.MustCompile(`(?m)^COPY [^,\n]*, line \d+, (column [^:\n]*)`)
 
 // Rows with a key pass a temporary table. Its name and its line numbers tell the user nothing.
 var (

@@ -88,16 +88,16 @@ type committer struct {
 	store  checkpoint.Store // nil for dead letters
 	tables *tableSet        // nil if the table is fixed
 
-	loggedFields connectors.DroppedLog
-	edits        *changes.Reader     // nil without a key, and for dead letters
-	applier      *apply.Applier      // nil until the first change; guarded by connLock
-	displaced    apply.DisplacedRows // guarded by connLock
+	warnings  encode.Warnings
+	edits     *changes.Reader     // nil without a key, and for dead letters
+	applier   *apply.Applier      // nil until the first change; guarded by connLock
+	displaced apply.DisplacedRows // guarded by connLock
 
 	hasNotedTable bool // the log says that the table was not created; guarded by connLock
 }
 
 func (c *committer) newRowEncoder(to *encode.Target) tx.Encoder {
-	return encode.NewRowEncoder(to, c.out.Config, &c.claim, &c.loggedFields, c.edits)
+	return encode.NewRowEncoder(to, c.out.Config, &c.claim, &c.warnings, c.edits)
 }
 
 // withConnection calls use with a connection. Close ends its context. An error of the connection itself is wrapped.
