@@ -226,6 +226,9 @@ func (c *Converter) decodeBySetting(v Value) ([]byte, error) {
 	return data, nil
 }
 
+// LittleEndianBits is the Native of bytes that hold bits with the lowest byte first, as Debezium sends them.
+const LittleEndianBits = "little-endian bits"
+
 func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
 	// A BIT of MySQL is a number, so its width means nothing. That of PostgreSQL is a string.
 	isNumeric := c.Target != message.SystemPostgres
@@ -235,6 +238,15 @@ func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
 		isNumeric = isNumeric || v.From != nil && v.From.Spelling != message.SpellingPlain && v.From.Spelling != message.SpellingQuoted
 	case v.Type == message.TypeBool:
 		c.digits = append(c.digits[:0], boolDigit(v)...)
+	case v.Type == message.TypeBytes && v.From != nil && v.From.Native == LittleEndianBits:
+		if !isNumeric && !to.Padded { // bytes don't say how many bits there were
+			return Value{}, Unfit(v, to)
+		}
+
+		c.digits, isNumeric = c.digits[:0], true
+		for i := range slices.Backward(v.Text) {
+			c.digits = appendBits(c.digits, v.Text[i:i+1])
+		}
 	case v.Type == message.TypeBytes:
 		c.digits = appendBits(c.digits[:0], v.Text)
 	case isNumeric && v.isText() && (bytes.EqualFold(v.Text, textTrue) || bytes.EqualFold(v.Text, textFalse)):
