@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/sr"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/limit"
@@ -47,8 +49,15 @@ func (a *answer) entryOf(compiled *schema) *entry {
 // NewClient reads the files that the configuration names. It doesn't connect.
 func NewClient(config *Config, site connectors.Site) (c *Client, err error) {
 	c = &Client{api: api{config: config, site: site}, given: map[*Choice]definition{}}
-	if c.servers, err = config.servers(); err != nil {
+	addresses, err := config.servers()
+	if err != nil {
 		return nil, err
+	}
+
+	for _, address := range addresses {
+		if err := c.addServer(*address); err != nil {
+			return nil, err
+		}
 	}
 
 	if c.http, err = site.HTTPClient(config.TLS); err != nil {
@@ -153,7 +162,7 @@ func (d *dependencies) add(ctx context.Context, c *Client, references []Referenc
 		}
 
 		// Old messages still need a version that was deleted softly.
-		found, err := c.call(ctx, fmt.Sprintf("%s/versions/%d?deleted=true", subjectPath(reference.Subject), reference.Version), nil)
+		found, err := c.call(sr.WithParams(ctx, sr.ShowDeleted), fmt.Sprintf("%s/versions/%d", subjectPath(reference.Subject), reference.Version), nil)
 		if errors.Is(err, errNotFound) {
 			return fault.Permanent(fmt.Errorf("a schema refers to version %d of subject %q, which the registry lacks", reference.Version, reference.Subject), "register it")
 		} else if err != nil {
