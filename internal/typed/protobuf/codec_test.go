@@ -24,9 +24,8 @@ func compileFiles(files map[string]string) (*File, error) {
 	})
 }
 
-// messageOf compiles the message M with a body. One that begins with "required" is proto2.
-func messageOf(t testing.TB, body string) *Message {
-	t.Helper()
+// textOf declares the message M with a body. One that begins with "required" is proto2.
+func textOf(body string) string {
 	text := `syntax = "proto3";`
 	if strings.HasPrefix(body, "required") {
 		text = `syntax = "proto2";`
@@ -37,7 +36,12 @@ func messageOf(t testing.TB, body string) *Message {
 		text += `import "` + path + `.proto";`
 	}
 
-	file, err := compileFiles(map[string]string{"main.proto": text + "message M {" + body + "} enum E { ZERO = 0; ONE = 1; }"})
+	return text + "message M {" + body + "} enum E { ZERO = 0; ONE = 1; }"
+}
+
+func messageOf(t testing.TB, body string) *Message {
+	t.Helper()
+	file, err := compileFiles(map[string]string{"main.proto": textOf(body)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,13 +1,15 @@
 package protobuf
 
 import (
-	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io/fs"
 
-	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/linker"
+	"github.com/bufbuild/protocompile/options"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
@@ -19,7 +21,7 @@ const (
 	maxBrackets    = 100
 )
 
-// Compile compiles a file and its imports. It calls load once for each of them, on the caller's goroutine.
+// Compile compiles a file and its imports. It calls load once for each of them.
 //
 // load returns .proto text or a FileDescriptorProto, which may be in base64. For the first file it may also
 // return a FileDescriptorSet, whose last file is the main one. After fs.ErrNotExist, a built-in file is used.
@@ -30,36 +32,82 @@ func Compile(name string, load func(path string) ([]byte, error)) (_ *File, err 
 		}
 	}()
 
-	files := loader{load: load, found: map[string]protocompile.SearchResult{}, roots: []string{name}}
+	files := loader{load: load, found: map[string]*source{}, params: fieldParams{}, roots: []string{name}}
 	if err := files.add(name); err != nil {
 		return nil, err
 	}
 
-	compiler := protocompile.Compiler{Resolver: &files, MaxParallelism: 1}
-	compiled, err := compiler.Compile(context.Background(), files.roots...)
+	compiled, err := files.linkAll(files.roots)
 	if err != nil {
 		return nil, fmt.Errorf("invalid Protobuf schema: %w", err)
 	}
 
 	main := compiled[len(compiled)-1]
 
-	return &File{descriptor: main, plans: planFiles(compiled), declaresMapEntries: files.found[main.Path()].AST == nil}, nil
+	return &File{descriptor: main, plans: planFiles(compiled, files.params), declaresMapEntries: files.found[main.Path()].declaresMapEntries}, nil
 }
 
-// loader reads all files before the compiler runs, which would call load on other goroutines.
+// loader reads and links files. The library's compiler would add rules of protoc that Confluent's clients
+// don't have, such as unique JSON names.
 type loader struct {
-	load  func(path string) ([]byte, error)
-	found map[string]protocompile.SearchResult
-	roots []string
-	size  int
+	load    func(path string) ([]byte, error)
+	found   map[string]*source
+	roots   []string
+	size    int
+	symbols linker.Symbols
+	params  fieldParams
 }
 
-func (l *loader) FindFileByPath(path string) (protocompile.SearchResult, error) {
-	if found, ok := l.found[path]; ok {
-		return found, nil
+// source is one file of a schema.
+type source struct {
+	parsed parser.Result
+	linked linker.File
+	// enumNames has the real names of the values that are renamed until the file is linked.
+	enumNames map[*descriptorpb.EnumValueDescriptorProto]string
+
+	isLinking, declaresMapEntries bool
+}
+
+func (l *loader) linkAll(paths []string) (files linker.Files, _ error) {
+	for _, path := range paths {
+		file := l.found[path]
+		if file.linked == nil {
+			if err := l.link(file); err != nil {
+				return nil, err
+			}
+		}
+
+		files = append(files, file.linked)
 	}
 
-	return standardFiles.FindFileByPath(path)
+	return files, nil
+}
+
+func (l *loader) link(file *source) error {
+	if file.isLinking {
+		return fmt.Errorf("the imports of %s form a cycle", file.parsed.FileNode().Name())
+	}
+
+	file.isLinking = true
+	imports, err := l.linkAll(file.parsed.FileDescriptorProto().Dependency)
+	if err != nil {
+		return err
+	}
+
+	linked, err := linker.Link(file.parsed, imports, &l.symbols, reporter.NewHandler(nil))
+	if err != nil {
+		return err
+	}
+	defer linked.RemoveAST()
+
+	for value, name := range file.enumNames {
+		value.Name = &name
+	}
+
+	file.linked = linked
+	_, err = options.InterpretOptions(linked, reporter.NewHandler(nil))
+
+	return err
 }
 
 func (l *loader) add(path string) error {
@@ -70,7 +118,10 @@ func (l *loader) add(path string) error {
 	content, err := l.load(path)
 	if errors.Is(err, fs.ErrNotExist) && IsBuiltIn(path) {
 		if content, err = builtInText(path), nil; content == nil {
-			l.found[path], err = standardFiles.FindFileByPath(path)
+			standard, _ := standardFiles.FindFileByPath(path) // IsBuiltIn has found it
+			linked, err := linker.NewFileRecursive(standard.Desc)
+			l.found[path] = &source{linked: linked}
+
 			return err
 		}
 	}
@@ -100,7 +151,7 @@ func (l *loader) add(path string) error {
 func (l *loader) parse(path string, content []byte) (imports []string, err error) {
 	tree, textErr := parseText(path, content)
 	if textErr == nil {
-		l.found[path], imports, err = sourceOfText(tree)
+		l.found[path], imports, err = sourceOfText(tree, l.params)
 		return imports, err
 	}
 

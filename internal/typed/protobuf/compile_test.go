@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bufbuild/protocompile"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 
@@ -46,7 +47,18 @@ func TestMessagesByNameAndIndexes(t *testing.T) {
 
 func serialized(t testing.TB, body string) []byte {
 	t.Helper()
-	data, err := proto.Marshal(protodesc.ToFileDescriptorProto(messageOf(t, body).file.descriptor))
+	texts := map[string]string{"main.proto": textOf(body)}
+	for path := range declarations {
+		texts[path] = string(builtInText(path))
+	}
+
+	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{Accessor: protocompile.SourceAccessorFromMap(texts)})}
+	files, err := compiler.Compile(t.Context(), "main.proto")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	data, err := proto.Marshal(protodesc.ToFileDescriptorProto(files[0]))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,6 +114,7 @@ func TestBadSchemasAreRefused(t *testing.T) {
 		"load other.proto":     `import "other.proto";`,
 		"a full name":          strings.Repeat("message "+strings.Repeat("M", 600)+" {", 2) + "}}",
 		"1000 bytes":           "message " + strings.Repeat("M", 50_000) + " {" + strings.Repeat("optional int32 a = 1;", 5000) + "}",
+		"the same tag":         `message M { optional int32 a = 1; optional int32 b = 1; }`,
 		"cycle":                `import "main.proto";`,
 		"more than 4 MiB":      strings.Repeat(" ", maxSchemaBytes+1),
 		"levels of brackets":   `option (a) = ` + strings.Repeat(`{b:"}" a`, 10_000),

@@ -98,6 +98,8 @@ func (d *decoder) appendField(dst []byte, f *field, values chain) ([]byte, error
 
 func (d *decoder) appendValue(dst []byte, f *field, values chain) ([]byte, error) {
 	switch {
+	case values.first == 0 && f.unsetJSON != "":
+		return append(dst, f.unsetJSON...), nil
 	case f.message != nil:
 		return d.appendMessage(dst, f.message, values)
 	case f.wireType != protowire.BytesType:

@@ -3,6 +3,9 @@
 // A library compiles schemas. The codec is ours, since dynamicpb and protojson allocate for each value,
 // and vary their output on purpose.
 //
+// Schemas follow the rules of Confluent's Java client, which are fewer than those of protoc. For example,
+// options need no import, JSON names may collide, and a field of proto3 may have a default.
+//
 // # Types
 //
 // Fields have their names from the .proto file, and all of them appear. Extensions are named [package.name].
@@ -23,6 +26,8 @@
 //	Any of an unknown type          "@type" and "@bytes"                json
 //	google.type.Date, TimeOfDay     "2024-01-31", "12:00:00"            date, time
 //	confluent.type.Decimal          "1.50"                              decimal
+//
+// Other types of google.type, such as Money and DateTime, are objects with all their fields.
 //
 // An unset message, optional field or member of a oneof is null, even with a proto2 default. Other unset
 // fields are 0, "", false or empty. A field with the wrong wire type makes a bad record, and so does a 64-bit

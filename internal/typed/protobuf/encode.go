@@ -119,7 +119,7 @@ func (e *encoder) appendField(dst []byte, f *field, value fields.Value) ([]byte,
 
 	// The default of each type has only zero bytes.
 	out, err := e.appendTagged(dst, f, value)
-	if err == nil && !f.hasPresence && len(bytes.TrimLeft(out[len(dst)+protowire.SizeTag(f.number):], "\x00")) == 0 {
+	if err == nil && !f.hasPresence && f.unsetJSON == "" && len(bytes.TrimLeft(out[len(dst)+protowire.SizeTag(f.number):], "\x00")) == 0 {
 		return out[:len(dst)], nil
 	}
 

@@ -54,7 +54,7 @@ var partialDate = regexp.MustCompile(`^"(0000-\d\d-\d\d|\d{4}-\d\d-00)"$`)
 
 func (e *encoder) readTime(p *plan, value fields.Value) (parts timeParts, ok bool) {
 	if p.form == formDuration || p.form == formTime {
-		span, ok := fields.ParseInterval(value.JSON)
+		span, ok := e.reader.Interval(value)
 		if p.form == formTime {
 			return timeParts{span.Seconds / 3600, span.Seconds / 60 % 60, span.Seconds % 60, span.Nanos}, ok && span.Months|span.Days == 0
 		}

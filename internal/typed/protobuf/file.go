@@ -85,6 +85,17 @@ func (f *File) Message(name string) (*Message, error) {
 	return nil, fmt.Errorf("the Protobuf schema has several messages named %q (use one of %.500s)", name, strings.Join(matches, ", "))
 }
 
+// HasLaterMessage reports whether a short name is that of a message of the file itself, but not of its first.
+func (f *File) HasLaterMessage(name string) bool {
+	for _, candidate := range f.plans {
+		if found := candidate.descriptor; string(found.Name()) == name && found.ParentFile().Path() == f.descriptor.Path() {
+			return found.Name() != f.descriptor.Messages().Get(0).Name()
+		}
+	}
+
+	return false
+}
+
 // MessageAt finds a message by the indexes of Confluent's wire format. No indexes mean the first message.
 func (f *File) MessageAt(indexes []int) (*Message, error) {
 	if len(indexes) == 0 {

@@ -87,6 +87,9 @@ func FuzzCompile(f *testing.F) {
 	descriptor, _ := proto.Marshal(protodesc.ToFileDescriptorProto(file.descriptor))
 	f.Add(string(descriptor))
 	f.Add(fuzzedSchema)
+	for _, test := range javaSchemas {
+		f.Add(`syntax = "proto3";` + test.text)
+	}
 
 	f.Fuzz(func(t *testing.T, content string) {
 		file, err := compileFiles(map[string]string{"main.proto": content})

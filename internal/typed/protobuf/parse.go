@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
-	"github.com/bufbuild/protocompile"
 	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
@@ -53,54 +51,20 @@ func parseText(path string, text []byte) (_ *ast.FileNode, err error) {
 	return parser.Parse(path, bytes.NewReader(text), reporter.NewHandler(nil))
 }
 
-func sourceOfText(tree *ast.FileNode) (source protocompile.SearchResult, imports []string, _ error) {
-	unchecked, err := parser.ResultFromAST(tree, false, reporter.NewHandler(nil))
-	if err != nil {
-		return source, nil, err
-	}
-
-	file := unchecked.FileDescriptorProto()
-	if markMapEntries(file.MessageType) {
-		source, err = sourceOfDescriptor(file)
-		return source, file.Dependency, err
-	}
-
-	return protocompile.SearchResult{AST: tree}, file.Dependency, checkNames(file)
-}
-
-// markMapEntries applies the option map_entry, and reports whether there was one. Confluent's Java client
-// registers maps in that form, which the compiler accepts only in descriptors.
-func markMapEntries(messages []*descriptorpb.DescriptorProto) (found bool) {
-	for _, declared := range messages {
-		options := declared.GetOptions().GetUninterpretedOption()
-		at := slices.IndexFunc(options, func(option *descriptorpb.UninterpretedOption) bool {
-			return len(option.Name) == 1 && option.Name[0].GetNamePart() == "map_entry" && !option.Name[0].GetIsExtension()
-		})
-		if at >= 0 {
-			declared.Options.MapEntry = new(options[at].GetIdentifierValue() == "true")
-			declared.Options.UninterpretedOption = slices.Delete(options, at, at+1)
-		}
-
-		found = markMapEntries(declared.NestedType) || at >= 0 || found
-	}
-
-	return found
-}
-
-// sourceOfDescriptor checks and completes a descriptor, which the compiler does only for text.
-func sourceOfDescriptor(file *descriptorpb.FileDescriptorProto) (protocompile.SearchResult, error) {
+// sourceOfDescriptor checks and completes a descriptor, which the library does only for text.
+func sourceOfDescriptor(file *descriptorpb.FileDescriptorProto) (*source, error) {
 	if err := checkNames(file); err != nil {
-		return protocompile.SearchResult{}, err
+		return nil, err
 	}
 
 	checked, err := protodesc.FileOptions{AllowUnresolvable: true}.New(file, nil)
 	if err != nil {
-		return protocompile.SearchResult{}, fmt.Errorf("%s: %w", file.GetName(), err)
+		return nil, fmt.Errorf("%s: %w", file.GetName(), err)
 	}
 
 	completeFields(file.MessageType, checked.Messages())
 
-	return protocompile.SearchResult{Proto: file}, nil
+	return &source{parsed: parser.ResultWithoutAST(file), declaresMapEntries: true}, nil
 }
 
 // completeFields adds what generated code leaves out of its descriptors.

@@ -2,6 +2,7 @@ package protobuf
 
 import (
 	"cmp"
+	"encoding/json"
 	"iter"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/spell"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,6 +37,8 @@ type field struct {
 	oneof    int // its index, or -1
 
 	isList, isMap, isPacked, isRequired, hasPresence bool
+	// unsetJSON is the value of an unset field without presence, or "" for zero.
+	unsetJSON string
 
 	message *plan // for a map, that of its entries
 	enum    *enum
@@ -83,11 +87,12 @@ type planner struct {
 	plans     map[string]*plan
 	enums     map[protoreflect.FullName]*enum
 	isPlanned map[string]bool // by path
+	params    fieldParams
 }
 
 // planFiles compiles all messages, since an Any may hold each of them, or a well-known type.
-func planFiles(files linker.Files) map[string]*plan {
-	p := planner{plans: map[string]*plan{}, enums: map[protoreflect.FullName]*enum{}, isPlanned: map[string]bool{}}
+func planFiles(files linker.Files, params fieldParams) map[string]*plan {
+	p := planner{plans: map[string]*plan{}, enums: map[protoreflect.FullName]*enum{}, isPlanned: map[string]bool{}, params: params}
 	for _, file := range files {
 		p.addFile(file)
 	}
@@ -173,9 +178,32 @@ func (p *planner) addField(parent *plan, descriptor protoreflect.FieldDescriptor
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		f.message = p.planMessage(descriptor.Message())
 		if f.column = f.message.column; f.message.form == formDecimal {
-			f.column.Size, f.column.Scale = decimalDigits(descriptor)
+			f.column.Size, f.column.Scale = decimalDigits(descriptor, p.params[descriptor.FullName()])
 		}
 	}
+
+	f.unsetJSON = unsetJSONOf(descriptor)
+}
+
+// unsetJSONOf returns the default that Java allows in proto3: a declared one, or the first value of an enum.
+// Its writers leave that value out, instead of zero.
+func unsetJSONOf(descriptor protoreflect.FieldDescriptor) string {
+	switch labels := descriptor.Enum(); {
+	case descriptor.HasPresence():
+	case labels != nil && descriptor.HasDefault():
+		return quote(string(descriptor.DefaultEnumValue().Name()))
+	case labels != nil && labels.Values().Get(0).Number() != 0:
+		return quote(string(labels.Values().Get(0).Name()))
+	case descriptor.HasDefault():
+		text, err := json.Marshal(descriptor.Default().Interface())
+		if err != nil { // NaN or infinite
+			text = spell.Float64(nil, descriptor.Default().Float())
+		}
+
+		return string(text)
+	}
+
+	return ""
 }
 
 func (p *planner) planEnum(descriptor protoreflect.EnumDescriptor) *enum {

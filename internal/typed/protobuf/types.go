@@ -118,20 +118,20 @@ func columnOf(p *plan) message.Column {
 	return column
 }
 
-// decimalDigits returns the parameters in the option confluent.field_meta, or zeros. It reads the encoded
-// options, because those of a serialized descriptor are never interpreted.
-func decimalDigits(descriptor protoreflect.FieldDescriptor) (precision, scale int) {
+// decimalDigits returns the parameters in the option confluent.field_meta, or zeros. inText has those of
+// .proto text, while a serialized descriptor has them in its encoded options.
+func decimalDigits(descriptor protoreflect.FieldDescriptor, inText map[string]string) (precision, scale int) {
 	const fieldMeta, params, key, value = 1088, 2, 1, 2
 
 	options, _ := proto.Marshal(descriptor.Options())
-	found := map[string]int{"scale": -1}
+	found := map[string]string{"precision": inText["precision"], "scale": inText["scale"]}
 	for _, entry := range contentsOf(slices.Concat(contentsOf(options, fieldMeta)...), params) {
-		if number, err := strconv.Atoi(string(slices.Concat(contentsOf(entry, value)...))); err == nil {
-			found[string(slices.Concat(contentsOf(entry, key)...))] = number
-		}
+		found[string(slices.Concat(contentsOf(entry, key)...))] = string(slices.Concat(contentsOf(entry, value)...))
 	}
 
-	if precision, scale = found["precision"], found["scale"]; scale < 0 || scale > precision || precision > fields.MaxDecimalDigits {
+	precision, _ = strconv.Atoi(found["precision"])
+	scale, err := strconv.Atoi(found["scale"])
+	if err != nil || scale < 0 || scale > precision || precision > fields.MaxDecimalDigits {
 		return 0, 0
 	}
 
