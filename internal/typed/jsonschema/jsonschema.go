@@ -9,44 +9,93 @@ import (
 	"strings"
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
+	"github.com/tidwall/gjson"
 
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/message"
 )
 
 // rootURL is the name of the schema within the library. Nothing is fetched from it.
 const rootURL = "mqb:///.schema"
 
-// Schema is a typed.Codec that changes only white space. It is safe for concurrent use.
+// skipHint ends the errors that only validation causes.
+const skipHint = " (to skip the check, set validate_json: false)"
+
+// Schema is a typed.Codec that changes only white space, and Kafka Connect's decimals in base64. It is safe
+// for concurrent use.
 type Schema struct {
 	compiled *library.Schema
 	table    *message.Table
+	decimals *decimalPlan // nil if there are none
+
+	validates, hasUnits bool
 }
 
 // Compile compiles a schema. references has the texts of all other schemas that it may use, by their
-// names in $ref. As in Confluent's serializers, the default is draft 7.
-func Compile(text string, references map[string]string) (*Schema, error) {
-	document, err := parse([]byte(text))
-	if err != nil {
+// names in $ref. As in Confluent's serializers, the default is draft 7. Unless the schema validates, it only
+// describes payloads.
+func Compile(text string, references map[string]string, validates bool) (*Schema, error) {
+	if _, err := parse([]byte(text)); err != nil {
 		return nil, fmt.Errorf("the schema %w", err)
 	}
 
-	compiler := library.NewCompiler()
-	compiler.DefaultDraft(library.Draft7)
-	loader := referenceLoader{references: references, loaded: map[string]string{rootURL: text}}
-	compiled, err := CompileDocument(compiler, loader, rootURL, document)
-	if err != nil {
-		return nil, err
+	loader := referenceLoader{references: references, loaded: map[string]string{rootURL: text}, parsed: map[string]any{}, validates: validates}
+	compiled, err := loader.compile()
+	if loader.isLenient = err != nil; loader.isLenient {
+		compiled, err = loader.compile()
 	}
 
-	return &Schema{compiled: compiled, table: describeTable(compiled, loader.loaded)}, nil
+	switch {
+	case err == nil:
+	case validates:
+		return nil, fmt.Errorf("%w"+skipHint, err)
+	case strings.Contains(text, keywordType): // its values need their description
+		return nil, err
+	default:
+		compiled = &library.Schema{Title: gjson.Get(text, "title").Str}
+	}
+
+	d := describer{referenceLoader: loader, plans: map[*library.Schema]*decimalPlan{}}
+	schema := &Schema{compiled: compiled, table: d.describeTable(compiled), validates: validates}
+	if plan := d.planConnect(compiled); d.hasDecimals {
+		schema.decimals = plan
+	}
+
+	schema.hasUnits = d.hasUnits
+
+	return schema, nil
 }
 
 // referenceLoader never reads a file or the network.
 type referenceLoader struct {
 	references map[string]string
 	loaded     map[string]string // by URL
+	parsed     map[string]any    // the same
+
+	validates, isLenient bool
+}
+
+func (l referenceLoader) compile() (*library.Schema, error) {
+	compiler := library.NewCompiler()
+	compiler.DefaultDraft(library.Draft7)
+
+	engine := compileJavaPattern
+	if !l.validates {
+		engine = func(string) (library.Regexp, error) { return compileLinearPattern("") }
+	}
+
+	document, _ := l.parseLoaded(rootURL) // Compile has checked it
+	return compileDocument(compiler, l, engine, rootURL, document)
+}
+
+func (l referenceLoader) parseLoaded(url string) (_ any, err error) {
+	if l.parsed[url], err = parse([]byte(l.loaded[url])); l.isLenient {
+		relax(l.parsed[url], map[string]bool{})
+	}
+
+	return l.parsed[url], err
 }
 
 // Load returns the reference with the longest name that ends the URL. The library has made a relative
@@ -65,7 +114,7 @@ func (l referenceLoader) Load(url string) (any, error) {
 	}
 
 	l.loaded[url] = l.references[best]
-	return parse([]byte(l.loaded[url]))
+	return l.parseLoaded(url)
 }
 
 // Title returns the name of the schema, or "".
@@ -74,28 +123,63 @@ func (s *Schema) Title() string { return s.compiled.Title }
 // Table implements typed.Codec.
 func (s *Schema) Table() *message.Table { return s.table }
 
-// Decode implements typed.Codec.
-func (s *Schema) Decode(dst, data []byte) ([]byte, error) {
-	value, err := parse(data)
-	if err != nil {
-		return dst, fmt.Errorf("the payload %w", err)
-	}
+// Reading returns a codec that decodes the payloads of a writer's schema, and checks them against s.
+func (s *Schema) Reading(writer *Schema) (*Schema, error) {
+	reader := *s
+	reader.decimals = writer.decimals
 
-	if err := s.compiled.Validate(value); err != nil {
-		field, problem := Violation(err)
-		if field == "" {
-			return dst, errors.New("the payload " + problem)
-		}
-
-		return dst, cause.InField(field, fmt.Errorf("field %.200q %s", field, problem))
-	}
-
-	return jsontext.AppendCompact(dst, bytes.TrimSpace(data)), nil
+	return &reader, s.checkUnits(writer.table)
 }
 
+// Decode implements typed.Codec.
+func (s *Schema) Decode(dst, data []byte) ([]byte, error) { return s.convert(dst, data, true) }
+
 // Encode implements typed.Codec.
-func (s *Schema) Encode(dst, payload []byte, _ message.Row) ([]byte, error) {
-	return s.Decode(dst, payload)
+func (s *Schema) Encode(dst, payload []byte, row message.Row) ([]byte, error) {
+	if err := s.checkUnits(row.Table); err != nil {
+		return dst, err
+	}
+
+	return s.convert(dst, payload, false)
+}
+
+func (s *Schema) convert(dst, data []byte, decodes bool) ([]byte, error) {
+	if at, problem := jsontext.Check(data); problem != jsontext.OK {
+		return dst, fmt.Errorf("the payload is not JSON: %v at byte %d", problem, at)
+	}
+
+	out, err := s.decimals.appendValue(dst, bytes.TrimSpace(data), decodes)
+	if err != nil {
+		return dst, fields.InPayload(err)
+	}
+
+	if s.validates {
+		if err := s.validate(out[len(dst):]); err != nil {
+			return dst, fmt.Errorf("%w"+skipHint, err)
+		}
+	}
+
+	return out, nil
+}
+
+func (s *Schema) validate(payload []byte) (err error) {
+	defer recoverCostlyMatch(&err)
+
+	value, err := parseValid(payload)
+	if err != nil {
+		return fmt.Errorf("the payload %w", err)
+	}
+
+	if err = s.compiled.Validate(value); err == nil {
+		return nil
+	}
+
+	field, problem := Violation(err)
+	if field == "" {
+		return errors.New("the payload " + problem)
+	}
+
+	return cause.InField(field, fmt.Errorf("field %.200q %s", field, problem))
 }
 
 // parse returns JSON as the library takes it. Its errors lack a subject.

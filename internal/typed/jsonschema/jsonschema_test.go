@@ -18,7 +18,7 @@ func orderSchema(t testing.TB) *Schema {
 		"id":{"type":"integer"},"note":{"oneOf":[{"type":"null"},{"type":"string"}]},"at":{"type":"string","format":"date-time"},
 		"prices":{"type":"array","items":{"type":"number","minimum":0}},"places":{"type":"array","items":{"$ref":"urn:test:place"}},
 		"open":{"type":"object","properties":{"a":{"type":"string"}}},"either":{"type":["string","integer"]}}}`,
-		map[string]string{"urn:test:place": `{"type":"object","additionalProperties":false,"properties":{"zip":{"type":"integer"},"near":{"$ref":"#"}}}`})
+		map[string]string{"urn:test:place": `{"type":"object","additionalProperties":false,"properties":{"zip":{"type":"integer"},"near":{"$ref":"#"}}}`}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestReferencesAreNeverFetched(t *testing.T) {
 
 	for _, url := range []string{server.URL + "/other.json", "file://" + file} {
 		for _, keyword := range []string{"$ref", "$schema"} {
-			if _, err := Compile(fmt.Sprintf("{%q:%q}", keyword, url), nil); err == nil || !strings.Contains(err.Error(), "not among the references") {
+			if _, err := Compile(fmt.Sprintf("{%q:%q}", keyword, url), nil, true); strings.Contains(fmt.Sprint(err), "not among the references") != (keyword == "$ref") {
 				t.Errorf("%s %s: %v", keyword, url, err)
 			}
 		}

@@ -37,8 +37,16 @@ func NumberProblem(number []byte) string {
 
 // CompileDocument compiles a decoded schema under a URL. It gets other documents only from the loader.
 func CompileDocument(compiler *library.Compiler, loader library.URLLoader, url string, document any) (*library.Schema, error) {
+	return compileDocument(compiler, loader, compileLinearPattern, url, document)
+}
+
+func compileLinearPattern(pattern string) (library.Regexp, error) {
+	return route.CompilePattern(pattern)
+}
+
+func compileDocument(compiler *library.Compiler, loader library.URLLoader, engine library.RegexpEngine, url string, document any) (*library.Schema, error) {
 	compiler.UseLoader(loader)
-	compiler.UseRegexpEngine(func(pattern string) (library.Regexp, error) { return route.CompilePattern(pattern) })
+	compiler.UseRegexpEngine(engine)
 	if err := compiler.AddResource(url, document); err != nil {
 		return nil, err
 	}

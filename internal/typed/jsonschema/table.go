@@ -22,18 +22,21 @@ const maxIndirections = 32
 
 // describer maps schemas to columns. If in doubt, a column is any JSON.
 type describer struct {
-	documents map[string]string // by URL
-	open      []*library.Schema // the objects and arrays around the current value
-	columns   int
+	referenceLoader
+	open    []*library.Schema // the objects and arrays around the current value
+	columns int
+	plans   map[*library.Schema]*decimalPlan
+
+	hasDecimals, hasUnits bool
 }
 
-func describeTable(root *library.Schema, documents map[string]string) *message.Table {
+func (d *describer) describeTable(root *library.Schema) *message.Table {
 	schema, kind, _ := resolve(root)
 	if kind != "object" {
 		return nil
 	}
 
-	d := describer{documents: documents, open: []*library.Schema{schema}}
+	d.open = []*library.Schema{schema}
 	return &message.Table{System: message.SystemJSONSchema, Name: root.Title, Columns: d.fields(schema)}
 }
 
@@ -78,13 +81,23 @@ func (d *describer) fields(object *library.Schema) (columns []message.Column) {
 	return columns
 }
 
+// locate returns the URL of a schema's document, and the path within it.
+func locate(schema *library.Schema) (document string, path []string) {
+	document, pointer, _ := strings.Cut(schema.Location, "#")
+	for _, token := range strings.Split(pointer, "/")[1:] {
+		token, _ = url.PathUnescape(token)
+		path = append(path, strings.ReplaceAll(strings.ReplaceAll(token, "~1", "/"), "~0", "~"))
+	}
+
+	return document, path
+}
+
 // propertyNames has the order of the schema's text, which the library forgets.
 func (d *describer) propertyNames(object *library.Schema) []string {
-	document, pointer, _ := strings.Cut(object.Location, "#")
-	value := gjson.Parse(d.documents[document])
-	for _, token := range strings.Split(pointer+"/properties", "/")[1:] {
-		token, _ = url.PathUnescape(token)
-		value = value.Get(gjson.Escape(strings.ReplaceAll(strings.ReplaceAll(token, "~1", "/"), "~0", "~")))
+	document, path := locate(object)
+	value := gjson.Parse(d.loaded[document])
+	for _, token := range append(path, "properties") {
+		value = value.Get(gjson.Escape(token))
 	}
 
 	places := map[string]int{}
@@ -101,7 +114,7 @@ var formatTypes = map[string]message.Type{"date": message.TypeDate, "date-time":
 func (d *describer) column(property *library.Schema) message.Column {
 	d.columns++
 	schema, kind, isNullable := resolve(property)
-	column := message.Column{Type: message.TypeJSON, Nullable: isNullable, Native: kind}
+	column := message.Column{Type: message.TypeJSON, Nullable: isNullable || !d.validates, Native: kind}
 	switch kind {
 	case "boolean":
 		column.Type = message.TypeBool
@@ -125,13 +138,15 @@ func (d *describer) column(property *library.Schema) message.Column {
 		}
 	}
 
+	d.applyConnect(&column, schema)
+
 	return column
 }
 
 // describeInside describes a list, or an object that can have no other members than its properties.
 func (d *describer) describeInside(column *message.Column, schema *library.Schema) {
 	if column.Native == "object" {
-		if isOpen, isBool := schema.AdditionalProperties.(bool); isBool && !isOpen && len(schema.PatternProperties) == 0 && len(schema.Properties) > 0 {
+		if isOpen, isBool := schema.AdditionalProperties.(bool); d.validates && isBool && !isOpen && len(schema.PatternProperties) == 0 && len(schema.Properties) > 0 {
 			column.Nested = &message.Nested{Kind: message.NestedStruct, Fields: d.fields(schema)}
 		}
 

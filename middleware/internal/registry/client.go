@@ -139,7 +139,7 @@ func (c *Client) load(ctx context.Context, path string, wanted freshness) (*entr
 			return nil, err
 		}
 
-		compiled, err := compile(found.definition, used.list, nil)
+		compiled, err := c.config.compile(found.definition, used.list, nil)
 		if err != nil {
 			return nil, fault.Permanent(fmt.Errorf("the schema at %s can't be used: %w", path, err), "")
 		}
@@ -191,7 +191,7 @@ func (c *Client) compileGiven(ctx context.Context, choice *Choice, role string) 
 			return nil, err
 		}
 
-		compiled, err := choice.compile(c.site.Spec.Access, c.given[choice], used.list)
+		compiled, err := choice.compileWith(c.config, c.site.Spec.Access, c.given[choice], used.list)
 		if err != nil {
 			return nil, fault.Permanent(err, "")
 		}

@@ -39,6 +39,8 @@ type Config struct {
 	IDIn       string    `yaml:"id_in" default:"prefix" enum:"prefix|header" doc:"Outputs: where a message names its schema. Inputs read both."`
 	Tombstones string    `yaml:"tombstones" default:"auto" enum:"auto|keep|skip|delete" doc:"Inputs: what becomes of a Kafka record without a value. delete: a delete of the row with its key. auto: keep it for a broker, refuse it for a table with a key, and skip it otherwise. With delete, create the table yourself if the topic may begin with only tombstones."`
 
+	ValidateJSON bool `yaml:"validate_json" default:"true" doc:"Check keys and values against their JSON Schema. With false, they only have to be JSON, as with the defaults of Confluent's Java clients."`
+
 	side route.Side
 	// topic is that of the endpoint, or "".
 	topic string
@@ -65,7 +67,7 @@ type Choice struct {
 	Type        string      `yaml:"type" default:"auto" enum:"auto|avro|protobuf|json" doc:"The type of schema or schema_file."`
 	References  []Reference `yaml:"references" doc:"The schemas in the registry that schema or schema_file refers to."`
 	ImportPaths []string    `yaml:"import_paths" names:"file" scalar:"true" doc:"Protobuf: the directories of other imports. The default is that of schema_file."`
-	Message     string      `yaml:"message" doc:"The full name of the Protobuf message or the record. The default is the first message."`
+	Message     string      `yaml:"message" doc:"The full name of the Protobuf message or the record. The default is the first message, but an output keeps the message that a value was decoded from if it still has the same fields."`
 }
 
 // KeyChoice is the Choice for keys.
@@ -138,8 +140,8 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	c.side, errs = side, c.TLS.Validate()
 	refuse := route.NewRefuser(&errs)
 	c.validateLogin(refuse)
-	c.validate(refuse, side, "")
-	c.Key.validate(refuse, side, "key.")
+	c.validate(refuse, c, "")
+	c.Key.validate(refuse, c, "key.")
 
 	refuse(c.Keys == keysPlain && c.choosesKeySchema(), "key", "has no effect with keys: plain", "remove one of them")
 	if side == route.Output {
@@ -213,7 +215,7 @@ func (c *Config) CheckEvents() error {
 }
 
 // CheckFiles implements route.FileChecker.
-func (c *Config) CheckFiles() error { return cmp.Or(c.check(), c.Key.check()) }
+func (c *Config) CheckFiles() error { return cmp.Or(c.check(c), c.Key.check(c)) }
 
 func (c *Config) choosesKeySchema() bool {
 	key := &c.Key
@@ -274,7 +276,7 @@ func (c *Choice) subjectOf(topic, role, record string) string {
 	return topic + "-" + record
 }
 
-func (c *Choice) validate(refuse route.Refuser, side route.Side, path string) {
+func (c *Choice) validate(refuse route.Refuser, config *Config, path string) {
 	number, err := strconv.ParseUint(c.version(), 10, 31)
 	refuse(c.version() != "" && c.version() != latest && (err != nil || number == 0), path+"version", "must be latest or a number from 1", "")
 	refuse(c.version() != "" && c.isGiven(), path+"version", "cannot be combined with a given schema", "remove one of them")
@@ -287,7 +289,7 @@ func (c *Choice) validate(refuse route.Refuser, side route.Side, path string) {
 	refuse(!c.isGiven() && len(c.References) > 0, path+"references", needsSchema, "remove it")
 	refuse(!c.isGiven() && len(c.ImportPaths) > 0, path+"import_paths", needsSchema, "remove it")
 
-	if side == route.Input {
+	if config.IsInput() {
 		const hint = "remove it, since each message names its schema; for a reader's schema, add version"
 		refuse(c.version() == "" && c.Subject != "", path+"subject", "has no effect on an input without version", hint)
 		refuse(c.version() == "" && c.Strategy != byTopic, path+"subject_strategy", "has no effect on an input without version", hint)
@@ -299,7 +301,7 @@ func (c *Choice) validate(refuse route.Refuser, side route.Side, path string) {
 
 	// Files may exist only on the nodes.
 	if c.SchemaFile == "" && len(c.ImportPaths) == 0 {
-		if err := c.check(); err != nil {
+		if err := c.check(config); err != nil {
 			refuse(true, path+"schema", err.Error(), "")
 		}
 	}

@@ -83,9 +83,9 @@ func detectType(text string) string {
 	return typeAvro
 }
 
-// compile compiles the result of read.
-func (c *Choice) compile(rules *access.Rules, given definition, dependencies []dependency) (*schema, error) {
-	compiled, err := compile(given, dependencies, func(name string) ([]byte, error) { return ReadImport(rules, c.SchemaFile, c.ImportPaths, name) })
+// compileWith compiles the result of read.
+func (c *Choice) compileWith(config *Config, rules *access.Rules, given definition, dependencies []dependency) (*schema, error) {
+	compiled, err := config.compile(given, dependencies, func(name string) ([]byte, error) { return ReadImport(rules, c.SchemaFile, c.ImportPaths, name) })
 	if err == nil {
 		_, err = compiled.recordNamed(c.Message)
 	}
@@ -99,14 +99,14 @@ func (c *Choice) compile(rules *access.Rules, given definition, dependencies []d
 }
 
 // check finds the mistakes in a given schema, as far as that needs no registry.
-func (c *Choice) check() error {
+func (c *Choice) check(config *Config) error {
 	if !c.isGiven() {
 		return nil
 	}
 
 	given, err := c.read(nil)
 	if err == nil && len(c.References) == 0 {
-		_, err = c.compile(nil, given, nil)
+		_, err = c.compileWith(config, nil, given, nil)
 	}
 
 	return err

@@ -47,8 +47,9 @@ type schema struct {
 	size  int // of all texts
 }
 
-// compile takes the dependencies in an order in which each follows its own. readImport may be nil.
-func compile(source definition, dependencies []dependency, readImport func(name string) ([]byte, error)) (s *schema, err error) {
+// compile takes the dependencies in an order in which each follows its own. readImport is nil for
+// a schema from the registry.
+func (c *Config) compile(source definition, dependencies []dependency, readImport func(name string) ([]byte, error)) (s *schema, err error) {
 	s = &schema{definition: source, texts: map[string]string{}, size: len(source.Text)}
 	for _, used := range dependencies {
 		s.texts[used.name] = used.text
@@ -60,11 +61,15 @@ func compile(source definition, dependencies []dependency, readImport func(name 
 		s.Type = typeAvro
 		s.avro, err = avro.Parse(source.Text, lists.Map(dependencies, func(used dependency) string { return used.text })...)
 	case typeJSON:
-		s.json, err = jsonschema.Compile(source.Text, s.texts)
+		s.json, err = jsonschema.Compile(source.Text, s.texts, c.ValidateJSON)
 	case typeProtobuf:
 		s.texts[rootFile] = source.Text
 		s.protobuf, err = protobuf.Compile(rootFile, func(name string) ([]byte, error) {
 			text, err := s.readText(name)
+			if err != nil && readImport == nil && !protobuf.IsBuiltIn(name) {
+				return nil, nil // as in Java, an import needs a reference only if its types are used
+			}
+
 			if err != nil && readImport != nil {
 				if text, err = readImport(name); err == nil {
 					s.texts[name] = string(text)
@@ -138,7 +143,7 @@ func (r recordType) newCodecFor(reader *schema, messageName string) (typed.Codec
 	case r.Type != reader.Type:
 		return nil, errors.New("they are of different types")
 	case r.json != nil:
-		return reader.json, nil
+		return reader.json.Reading(r.json)
 	case r.avro != nil && r.avro.IsBytes():
 		if !reader.avro.IsBytes() {
 			return nil, errors.New("only one of them is bytes")

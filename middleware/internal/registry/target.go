@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -39,11 +40,13 @@ type partEncoder struct {
 	// isText means that the next input is the key of a message, in which a string has no quotes.
 	isText bool
 	quoted []byte
+	// decodedAs is the Protobuf message that the current value was decoded from, or "".
+	decodedAs string
 }
 
 type targetKey struct {
-	topic string
-	table *message.Table
+	topic, decodedAs string
+	table            *message.Table
 }
 
 // target is a schema that messages are written with.
@@ -56,7 +59,11 @@ type target struct {
 }
 
 func (p *partEncoder) encode(ctx context.Context, dst []byte, topic string, payload []byte, row message.Row) ([]byte, *target, error) {
-	key := targetKey{topic, row.Table}
+	if p.header == wire.ValueHeader && p.choice.Message == "" {
+		p.decodedAs = decodedMessage(payload, row.Table)
+	}
+
+	key := targetKey{topic, p.decodedAs, row.Table}
 	current, ok := p.targets.get(key)
 	if !ok {
 		var err error
@@ -86,6 +93,40 @@ func (p *partEncoder) encode(ctx context.Context, dst []byte, topic string, payl
 	out, err := p.encodeTolerantly(next, dst, payload, row)
 
 	return out, next, err
+}
+
+// decodedMessage returns the name of the Protobuf message that a record was, unless steps gave it other fields.
+func decodedMessage(payload []byte, table *message.Table) string {
+	if table == nil || table.System != message.SystemProtobuf {
+		return ""
+	}
+
+	source := table.Source()
+	if table == source {
+		return source.Name
+	}
+
+	count := 0
+	for fields, _ := jsontext.NewMembers(payload); fields.Next(); count++ {
+		if !slices.ContainsFunc(source.Columns, func(column message.Column) bool { return column.Name == string(fields.Name) }) {
+			return ""
+		}
+	}
+
+	if count < len(source.Columns) {
+		return ""
+	}
+
+	return source.Name
+}
+
+// chooseRecord keeps the kind of a decoded message. A refund may well fit the fields of a payment.
+func (p *partEncoder) chooseRecord(from *schema) (recordType, error) {
+	if from.protobuf != nil && from.protobuf.HasLaterMessage(p.decodedAs) {
+		return from.recordNamed(p.decodedAs)
+	}
+
+	return from.recordNamed(p.choice.Message)
 }
 
 func (p *partEncoder) encodeTolerantly(used *target, dst, payload []byte, row message.Row) ([]byte, error) {
@@ -163,7 +204,11 @@ func (p *partEncoder) givenTarget(ctx context.Context, topic string) (*target, e
 		return nil, err
 	}
 
-	record, _ := given.recordNamed(p.choice.Message) // compileGiven has checked it
+	record, err := p.chooseRecord(given.schema)
+	if err != nil {
+		return nil, fault.Permanent(err, "")
+	}
+
 	name := cmp.Or(record.name(), p.choice.Message)
 	if name == "" && p.choice.Strategy != byTopic {
 		return nil, fault.Permanent(errors.New("subject_strategy needs a name, and the schema has none"), "set message")
@@ -207,7 +252,7 @@ func fits(codec typed.Codec, payload []byte, row message.Row) bool {
 // derive returns an Avro schema for the columns of a row.
 func (p *partEncoder) derive(payload []byte, row message.Row, name string) (*schema, error) {
 	if p.isText && !isObject(payload) {
-		return compile(definition{Text: `"string"`}, nil, nil)
+		return p.client.config.compile(definition{Text: `"string"`}, nil, nil)
 	}
 
 	if row.Table == nil || len(row.Table.Columns) == 0 || !isObject(payload) {
@@ -254,7 +299,7 @@ func (p *partEncoder) newTarget(subject string, found *entry) (*target, error) {
 		}
 	}
 
-	record, err := found.recordNamed(p.choice.Message)
+	record, err := p.chooseRecord(found.schema)
 	if err != nil {
 		return nil, err
 	}
