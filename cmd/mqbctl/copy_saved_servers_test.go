@@ -32,3 +32,21 @@ func TestSavedFilesFillATableLikeTheCleanOne(t *testing.T) {
 		})
 	}
 }
+
+func TestAThousandsPointFitsOnlyColumnsOfText(t *testing.T) {
+	t.Parallel()
+	database := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, database, "CREATE TABLE numbers (n numeric, price text); CREATE TABLE texts (n text, price text)")
+	in := writeInput(t, t.TempDir(), "in.csv", "n;price\n1.250;3,50\n")
+	if !strings.Contains(database, "?") {
+		database += "?application_name=saved"
+	}
+
+	for table, want := range map[string]string{"numbers": "", "texts": "1.250 text", "created": "1.250 text"} {
+		r := mqbctl(t, "", "copy", "--create", "--data-dir", t.TempDir(), in, database+"&columns=auto&table="+table)
+		got := harness.PostgresValue[string](t, database, "SELECT coalesce(max(n || ' ' || pg_typeof(n)), '') FROM "+table)
+		if got != want || strings.Contains(r.err, "may separate thousands") != (want == "") {
+			t.Errorf("%s has %q: %+v", table, got, r)
+		}
+	}
+}

@@ -167,6 +167,8 @@ func TestACopyTellsWhatMayNotBeMeant(t *testing.T) {
 		{"in.jsonl", "{\"id\":1}\r{\"id\":2}\r", "out.jsonl", "lines end with CR"},
 		{"in.jsonl", "[\n{\"id\":1}\n]\n", "out.jsonl", "format: auto"},
 		{"in.jsonl", "{\"a\":\"=1+1\"}\n{\"a\":\"@A1\"}\n", "out.csv", "csv.escape_formulas"},
+		{"in.json", `{"id":{"0":7},"name":{"0":"Ann"}}`, "out.jsonl", "orient="},
+		{"in.csv", "a;b\n1.250;2\n", "out.parquet", "is read as 1.25"},
 		{"in.csv", "a,b\n1,2\n3\n", "out.jsonl", "in.csv:3"},
 		{"in.csv", "a,b\n,kg\n1,2\n3,4\n", "out.jsonl", "looks like units"},
 		{"in.csv", "a,b\n1,2\nTotal,2\n", "out.jsonl", "looks like totals"},

@@ -26,6 +26,8 @@ type CSVLayout struct {
 	Notes []string
 	// Doubt says why the configuration doesn't seem to fit the text, or is nil.
 	Doubt error
+
+	firstRows []sampleRow // from the header on; nil if the user has said where that is
 }
 
 // ErrHeaderEncoding means that a header is not valid in the encoding of its text.
@@ -101,6 +103,8 @@ func (r *layoutReader) rest() []byte { return r.text[r.Start:] }
 
 func (r *layoutReader) inLines() bool { return string(r.delimiter) == "\n" }
 
+func (r *layoutReader) hasEscapes() bool { return r.cfg.backslashes() == csvjson.BackslashEscapes }
+
 // isSampleFinal reports whether more text can't change the layout.
 func (r *layoutReader) isSampleFinal() bool { return r.final || len(r.rest()) > maxSniffed }
 
@@ -173,7 +177,7 @@ func (r *layoutReader) detectLineEnds() bool {
 		return len(text) > 0 || !r.cfg.Header
 	}
 
-	quotes := quoteTracker{quote: r.quote, separators: candidateSeparators + string(r.separator)}
+	quotes := quoteTracker{quote: r.quote, separators: candidateSeparators + string(r.separator), hasEscapes: r.hasEscapes()}
 	for i, b := range text[:min(len(text), maxSniffed)] {
 		switch {
 		case quotes.trackByte(b):
@@ -195,6 +199,7 @@ func (r *layoutReader) newScanner(separator byte, options csvjson.Options) (*csv
 	}
 
 	options.CarriageReturns, options.EmptyAsNull, options.SkipEmptyRows = r.CarriageReturns, r.cfg.EmptyAsNull, true
+	options.Backslashes = r.cfg.backslashes()
 	scanner.SetDelimiter(r.delimiter)
 	scanner.SetOptions(options)
 	return scanner, nil
@@ -221,9 +226,14 @@ func (r *layoutReader) readHeader(isDecided bool) error {
 		return nil
 	case res.Status != csvjson.Record:
 		r.Start += res.N
-		return ErrOpenQuote
+		return r.cfg.ExplainEscapes(ErrOpenQuote, r.rest())
 	case !utf8.Valid(r.rest()[:res.N]):
 		return ErrHeaderEncoding
+	}
+
+	rows := r.sample(r.separator)
+	if r.cfg.SkipRows == nil {
+		r.firstRows = rows
 	}
 
 	header, records := r.rest()[:res.N], SkipBlankRows(r.rest()[res.N:], r.delimiter)
@@ -241,7 +251,7 @@ func (r *layoutReader) readHeader(isDecided bool) error {
 	}
 
 	r.End = r.Start + res.N
-	r.checkHeader(header)
+	r.checkHeader(header, rows)
 
 	options := csvjson.Options{TrimSpaces: r.cfg.TrimSpaces == "always"}
 	if !options.TrimSpaces && r.cfg.TrimSpaces != "never" && r.isPadded(header) && r.isPadded(firstLine) {
@@ -254,7 +264,7 @@ func (r *layoutReader) readHeader(isDecided bool) error {
 	}
 
 	if r.cfg.TrimSpaces != "never" {
-		scanner.SetOptions(csvjson.Options{CarriageReturns: r.CarriageReturns, TrimSpaces: true})
+		scanner.SetOptions(csvjson.Options{CarriageReturns: r.CarriageReturns, TrimSpaces: true, Backslashes: r.cfg.backslashes()})
 		names = r.trimNames(scanner, header, names, options.TrimSpaces)
 	}
 
@@ -262,7 +272,15 @@ func (r *layoutReader) readHeader(isDecided bool) error {
 		options.Optional++ // spreadsheets save columns that were once used
 	}
 
-	return r.setScanner(names, options)
+	if err := r.setScanner(names, options); err != nil {
+		return err
+	}
+
+	if _, res := r.Scanner.Convert(nil, header, true); res.Status == csvjson.EscapedQuote {
+		r.Doubt = ErrEscapedQuote
+	}
+
+	return nil
 }
 
 // isPadded reports whether a row has a space after its separators, apart from empty and quoted fields.
@@ -316,13 +334,12 @@ func (r *layoutReader) trimNames(trimming *csvjson.Scanner, header []byte, names
 }
 
 // checkHeader sets Doubt if the first row doesn't seem to be the header.
-func (r *layoutReader) checkHeader(header []byte) {
+func (r *layoutReader) checkHeader(header []byte, rows []sampleRow) {
 	if zeros := bytes.Count(header, []byte{0}); zeros > 1 && 3*zeros >= len(header) {
 		r.Doubt = errors.New("the header contains NUL bytes, as UTF-16 without a byte order mark does (set encoding: utf-16le or utf-16be)")
 		return
 	}
 
-	rows := r.sample(r.separator)
 	offset, names := r.findLaterHeader(rows)
 	if offset == 0 {
 		r.noteUnits(rows)

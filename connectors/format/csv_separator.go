@@ -41,10 +41,14 @@ type quoteTracker struct {
 	separators string // any of them may be the separator
 	inside     bool
 	unquoted   bool // the field has begun without a quote
+	hasEscapes bool // see csvjson.BackslashEscapes
+	isEscaped  bool // the next byte
 }
 
 func (q *quoteTracker) trackByte(b byte) (inside bool) {
 	switch {
+	case q.isEscaped, q.hasEscapes && q.inside && b == '\\':
+		q.isEscaped = !q.isEscaped
 	case b == q.quote && !q.unquoted:
 		q.inside = !q.inside // a doubled one closes and opens
 	case !q.inside:
@@ -58,7 +62,7 @@ func (q *quoteTracker) trackByte(b byte) (inside bool) {
 // same number of fields, and the most of them. If there is none, it is the most frequent one in the
 // header. ok is false while the two lines are incomplete. final means that they won't grow.
 func DetectSeparator(text []byte, quote byte, final bool) (sep byte, ok bool) {
-	counts, rows := countBytes(text, quote)
+	counts, rows := countBytes(text, quote, false)
 	if rows < 2 && !final {
 		return 0, false
 	}
@@ -67,8 +71,8 @@ func DetectSeparator(text []byte, quote byte, final bool) (sep byte, ok bool) {
 }
 
 // countBytes counts the bytes outside quotes in the first two records. rows says how many are complete.
-func countBytes(text []byte, quote byte) (counts [2][256]int, rows int) {
-	quotes, isBlank := quoteTracker{quote: quote, separators: candidateSeparators}, true
+func countBytes(text []byte, quote byte, hasEscapes bool) (counts [2][256]int, rows int) {
+	quotes, isBlank := quoteTracker{quote: quote, separators: candidateSeparators, hasEscapes: hasEscapes}, true
 	for _, b := range text {
 		switch {
 		case quotes.trackByte(b):
@@ -119,7 +123,7 @@ func (r *layoutReader) chooseSeparator() (isDecided bool) {
 		text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	}
 
-	counts, rows := countBytes(text, r.quote)
+	counts, rows := countBytes(text, r.quote, r.hasEscapes())
 	configured, isAuto := r.separator, r.separator == AutoSeparator
 	if !r.cfg.Header && !isAuto { // the first row is a record, which must not wait for the next one
 		counts[1], rows = counts[0], 2*min(rows, 1)

@@ -24,6 +24,10 @@ func (c *CSVConfig) NotationKeys() (keys []string) {
 		keys = append(keys, "csv.decimal_comma")
 	}
 
+	if c.DecimalPoint {
+		keys = append(keys, "csv.decimal_point")
+	}
+
 	if c.DateFormat != "" {
 		keys = append(keys, "csv.date_format")
 	}

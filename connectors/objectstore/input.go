@@ -23,7 +23,8 @@ type InputConfig struct {
 	Encoding        string        `yaml:"encoding" doc:"Inputs: the encoding of the text, as for file."`
 	Delimiter       string        `yaml:"delimiter" doc:"Inputs: what ends a record, as for file. The default is a newline."`
 	SourceMetadata  bool          `yaml:"source_metadata" doc:"Inputs: add the metadata mqb.src.file_path, such as s3://bucket/key, and mqb.src.file_record, which counts from 0 in each object."`
-	IgnoreFolders   bool          `yaml:"ignore_folders" doc:"Inputs of parquet and avro: don't add a field for a folder such as day=2026-12-25/. By default, records get it as text if their file lacks it."`
+	IgnoreFolders   bool          `yaml:"ignore_folders" doc:"Inputs: don't add a field for a folder such as day=2026-12-25/, and don't mention it."`
+	FolderFields    bool          `yaml:"folder_fields" doc:"Inputs: records get a text field for each folder such as day=2026-12-25/, unless they have that field. This is the default for parquet and avro."`
 	CursorID        string        `yaml:"cursor_id" doc:"Inputs: accepted for compatibility, without effect. Each route has its own position."`
 
 	isInput bool
@@ -44,7 +45,7 @@ func inputCapabilities(config any) route.SourceCapabilities {
 func (c *Config) fileConfig() *fileconfig.Config {
 	config := &fileconfig.Config{
 		Path: "objects", Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: c.CSV,
-		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata, IgnoreFolders: c.IgnoreFolders, SchemaConfig: c.SchemaConfig,
+		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata, IgnoreFolders: c.IgnoreFolders, FolderFields: c.FolderFields, SchemaConfig: c.SchemaConfig,
 	}
 	if c.Compression != string(codec.None) { // otherwise the extension of each key decides
 		config.Compression = c.Compression

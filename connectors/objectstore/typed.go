@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
@@ -55,9 +56,9 @@ func (c *Config) TakesLetters(any) *route.ConfigError {
 	return &route.ConfigError{Field: "object_store.format", Msg: "cannot hold dead letters: a letter keeps a payload that fits no schema", Hint: "use format: json"}
 }
 
-// isMarker reports whether an input of Parquet or Avro skips a key, such as _metadata.
+// isMarker reports whether an input skips a key, such as _SUCCESS.
 func (s *source) isMarker(key string) bool {
-	return s.config.isTyped() && key != s.selection.single && container.IsMarker(strings.TrimPrefix(key, s.selection.folder))
+	return key != s.selection.single && fileconfig.IsMarker(strings.TrimPrefix(key, s.selection.folder), s.selection.pattern, s.config.isTyped())
 }
 
 // writeTyped makes an object of messages [i, j), and another one wherever the schema has to widen.

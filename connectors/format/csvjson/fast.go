@@ -44,7 +44,7 @@ func (s *Scanner) convertFast(out []byte, o int, src []byte) (recordEnd, objectE
 
 		o += len(key)
 		if src[i] == s.quote {
-			if i, o = copyQuoted(out, o, src, i); i == len(src) {
+			if i, o = s.copyQuoted(out, o, src, i); i == len(src) {
 				return 0, 0
 			}
 
@@ -89,7 +89,7 @@ func (s *Scanner) convertFast(out []byte, o int, src []byte) (recordEnd, objectE
 
 // copyQuoted copies the field whose opening quote is src[i]. It returns the positions after it. To
 // give up, it returns the end of src.
-func copyQuoted(out []byte, o int, src []byte, i int) (int, int) {
+func (s *Scanner) copyQuoted(out []byte, o int, src []byte, i int) (int, int) {
 	if src[i] != '"' {
 		return len(src), o
 	}
@@ -118,10 +118,15 @@ func copyQuoted(out []byte, o int, src []byte, i int) (int, int) {
 		}
 
 		plain := bits.TrailingZeros64(quotes|others) >> 3
-		if i, o = i+plain, o+plain; src[i] != '"' {
+		switch i, o = i+plain, o+plain; src[i] {
+		case '"':
+			if plain < word-1 { // a quote in the last lane may be the first of two
+				return i + 1, o
+			}
+		case '\\':
+			i, o = s.copyBackslash(out, o, src, i)
+		default:
 			i, o = copySpecial(out, o, src, i)
-		} else if plain < word-1 { // a quote in the last lane may be the first of two
-			return i + 1, o
 		}
 	}
 

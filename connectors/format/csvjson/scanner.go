@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
@@ -41,6 +42,9 @@ const (
 	// EmptyRow: a row of nothing but spaces and separators was skipped. Nothing was appended. It
 	// needs Options.SkipEmptyRows.
 	EmptyRow
+	// EscapedQuote: a whole record was read, but it is malformed after a backslash and a quote. Nothing was
+	// appended. It needs BackslashUnknown.
+	EscapedQuote
 )
 
 // Options are the ways in which a file may differ from RFC 4180.
@@ -56,6 +60,8 @@ type Options struct {
 	TrimSpaces bool
 	// Optional is the number of columns at the end that are left out of an object if they are empty.
 	Optional int
+	// Backslashes says whether they escape quotes.
+	Backslashes Backslashes
 }
 
 // Result describes one step of Next.
@@ -82,6 +88,7 @@ type Scanner struct {
 	isPlain    bool // convertFast knows the delimiter and the options
 	// startsFast marks the first bytes of the records that go straight to convertFast.
 	startsFast [256]bool
+	sawEscape  atomic.Bool
 }
 
 // NoQuote is the quote of files without one. UTF-8 never contains this byte.
@@ -114,7 +121,7 @@ func (s *Scanner) SetDelimiter(delimiter []byte) {
 // SetOptions replaces the options.
 func (s *Scanner) SetOptions(options Options) {
 	s.options = options
-	s.isPlain = s.inLines && options == Options{SkipEmptyRows: options.SkipEmptyRows}
+	s.isPlain = s.inLines && options == Options{SkipEmptyRows: options.SkipEmptyRows, Backslashes: options.Backslashes}
 	for c := range s.startsFast {
 		s.startsFast[c] = s.isPlain && c > ' ' && byte(c) != s.sep
 	}
@@ -148,6 +155,9 @@ func (s *Scanner) SetColumns(names []string) {
 		s.keys[i] = slices.Grow(append(key, `":"`...), shortKey)
 	}
 }
+
+// Separator is the byte between fields.
+func (s *Scanner) Separator() byte { return s.sep }
 
 // Columns is the number of columns.
 func (s *Scanner) Columns() int { return len(s.keys) }
@@ -259,6 +269,11 @@ func (s *Scanner) Convert(dst, src []byte, final bool) ([]byte, Result) {
 		return out[:len(dst)], res
 	}
 
+	if s.options.Backslashes == BackslashUnknown && bytes.IndexByte(src[:res.N], '\\') >= 0 && s.hasEscapedQuote(src[:res.N], res.Fields == len(s.keys)) {
+		res.Status = EscapedQuote
+		return out[:len(dst)], res
+	}
+
 	if res.Fields != len(s.keys) {
 		res.Status = WrongFieldCount
 	}
@@ -339,6 +354,10 @@ func (s *Scanner) readUntrimmed(src []byte, final bool) (field rawField, _ Statu
 	start := 0
 	for start < len(src) && src[start] == s.quote && s.quote != NoQuote { // a doubled one closes and opens
 		length := bytes.IndexByte(src[start+1:], s.quote)
+		if s.options.Backslashes == BackslashEscapes {
+			length = s.indexUnescapedQuote(src[start+1:])
+		}
+
 		switch {
 		case length < 0 && final:
 			return field, OpenQuote
@@ -386,6 +405,10 @@ func (s *Scanner) delimiterSize(src []byte, final bool) int {
 
 // appendContent appends a field with one quote for each doubled one.
 func (s *Scanner) appendContent(dst []byte, field rawField, appendText func(dst, text []byte) []byte) []byte {
+	if s.options.Backslashes == BackslashEscapes {
+		return appendText(s.appendUnescaped(dst, field.quoted, appendText), field.plain)
+	}
+
 	text := field.quoted
 	for at := bytes.IndexByte(text, s.quote); at >= 0; at = bytes.IndexByte(text, s.quote) {
 		dst, text = appendText(dst, text[:at+1]), text[at+2:]

@@ -186,6 +186,7 @@ func FuzzAgreesWithEncodingCSV(f *testing.F) {
 
 		names := []string{"0", "1", "2", "3", "4", "5", "6", "7"}
 		s := scanner(t, names...)
+		s.SetOptions(Options{Backslashes: BackslashUnknown})
 		out, last := convert(t, s, in, int(block)+1)
 		if last.Status == NotUTF8 {
 			if utf8.Valid(in) {

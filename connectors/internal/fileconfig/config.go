@@ -35,7 +35,8 @@ type Config struct {
 	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
 	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories. The umask has no effect."`
 	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
-	IgnoreFolders  bool              `yaml:"ignore_folders" doc:"Sources of parquet and avro: don't add a field for a folder such as day=2026-12-25/. By default, records get it as text if their file lacks it."`
+	IgnoreFolders  bool              `yaml:"ignore_folders" doc:"Sources: don't add a field for a folder such as day=2026-12-25/, and don't mention it."`
+	FolderFields   bool              `yaml:"folder_fields" doc:"Sources: records get a text field for each folder such as day=2026-12-25/, unless they have that field. This is the default for parquet and avro."`
 	format.SchemaConfig
 
 	hasFormat bool

@@ -23,8 +23,13 @@ func (c *Config) IsTyped() bool { return c.ContentFormat().IsTyped() }
 
 // validateTyped checks the keys of the endpoint that Parquet and Avro need or exclude.
 func (c *Config) validateTyped(side route.Side) (errs []error) {
-	if c.IgnoreFolders && (side == route.Output || !c.IsTyped()) {
-		errs = append(errs, errors.New("ignore_folders: has an effect only on an input with format: parquet or avro"))
+	switch {
+	case c.IgnoreFolders && side == route.Output:
+		errs = append(errs, errors.New("ignore_folders: has an effect only on an input"))
+	case c.FolderFields && side == route.Output:
+		errs = append(errs, errors.New("folder_fields: has an effect only on an input"))
+	case c.FolderFields && c.IgnoreFolders:
+		errs = append(errs, errors.New("folder_fields: contradicts ignore_folders (remove one of them)"))
 	}
 
 	switch outer, _ := c.CompressionOf(c.Path); {

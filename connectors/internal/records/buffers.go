@@ -30,6 +30,7 @@ func (r *Reader) dropBuffers() {
 	if r.hasBuffers {
 		r.stopReadAhead()
 		r.records.dropBuffer()
+		r.folders.spare = nil
 		r.pool, r.smallPool, r.hasBuffers = message.NewPool(r.budget, disk.BlockBytes), nil, false
 	}
 }

@@ -38,7 +38,6 @@ type csvRecords struct {
 	smallReads     int   // reads in a row that needed no large buffer
 	largestObject  int   // size of the largest object so far
 	mismatchLogged atomic.Bool
-	notedEmptyRow  bool
 	beganAtStart   bool // of the file, whose first record isn't number 0 in a rotated log
 }
 
@@ -57,6 +56,7 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 	c.sawEnd = false
 	room := min(cap(b.Arena), disk.BlockBytes) // see lineRecords.newBlock
 	defer b.MarkFramed()
+	defer c.noteEscapes()
 
 	// Bad records count too. They are handled at the end of their batch, so even a file with
 	// only bad records needs batches that end.
@@ -126,6 +126,8 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 		case res.Status == csvjson.NotUTF8:
 			err = c.encodingError()
 			problemAt += int64(res.At)
+		case res.Status == csvjson.EscapedQuote:
+			err = format.ErrEscapedQuote
 		case res.Status == csvjson.WrongFieldCount:
 			err = c.handleMismatch(res, c.buffer[c.start:c.start+res.N])
 		}
@@ -151,11 +153,16 @@ func (c *csvRecords) fillBatch(ctx context.Context, b *message.Batch, final bool
 }
 
 func (c *csvRecords) noteEmptyRow() {
-	if !c.notedEmptyRow && !c.cfg.EmptyAsNull {
-		c.logAssumption("empty rows are skipped (csv.empty_as_null: true reads them as nulls)")
+	if !c.cfg.EmptyAsNull {
+		c.noteOnce("empty rows are skipped (csv.empty_as_null: true reads them as nulls)")
 	}
+}
 
-	c.notedEmptyRow = true
+// noteEscapes also covers the blocks that were read ahead, since fillBatch reads the end of each file.
+func (c *csvRecords) noteEscapes() {
+	if c.scanner.MayHaveEscapes() {
+		c.noteOnce("backslashes inside quotes are read as text (set csv.escape: backslash if they are escapes, as in Spark's files, or else none)")
+	}
 }
 
 // isPromised reports whether a record is in a part that an earlier run promised with all of its
@@ -229,6 +236,7 @@ func (c *csvRecords) rejectLine(ctx context.Context, b *message.Batch, at int, c
 	}
 
 	raw := c.buffer[c.start:min(c.end, int(end-c.bufferOffset))]
+	cause = c.cfg.ExplainEscapes(cause, c.buffer[c.start:][:min(int64(c.end-c.start), c.maxRecordBytes)])
 	if err := c.rejectRecord(ctx, b, c.position.Offset+int64(at), raw, cause); err != nil {
 		return true, err
 	}
@@ -306,6 +314,10 @@ func (c *csvRecords) newBlockDecoder() blockDecoder {
 	}
 
 	quote, _ := c.cfg.QuoteByte()
+	if c.cfg.Escape == "backslash" {
+		quote = csvjson.NoQuote // quotes don't come in pairs, so any line end is the best guess
+	}
+
 	return &csvBlockDecoder{scanner: c.scanner, quote: []byte{quote}, maxRecords: c.batchSize, maxRecordBytes: c.maxRecordBytes, mismatchLogged: &c.mismatchLogged, strict: c.cfg.OnMismatch == "fail"}
 }
 

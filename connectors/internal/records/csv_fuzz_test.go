@@ -54,10 +54,12 @@ func FuzzTextIsTheSameHoweverItIsRead(f *testing.F) {
 		{Format: "csv", CSV: fileconfig.CSVConfig{Header: true, Separator: "auto"}}, {Format: "csv", CSV: fileconfig.CSVConfig{Columns: []string{"a", "b"}}},
 		{Format: "csv", CSV: fileconfig.CSVConfig{Header: true, EmptyAsNull: true, TrimSpaces: "always"}},
 		{Format: "csv", CSV: fileconfig.CSVConfig{Columns: []string{"a"}, EmptyAsNull: true, SkipRows: new(1)}},
+		{Format: "csv", CSV: fileconfig.CSVConfig{Header: true, Escape: "backslash"}},
 	}
 	for _, s := range []string{
 		"[{\"a\":1},\n{\"a\":2 3},{}]", "{\n\"a\":1}\n{\"a\":2}", "{\"a\":1,\n{\"a\":2}\n", "[\n1,2\n,\"x\ny\"]\n[3]", "[", "{\"a\n", "{\n\"a\":1}\xff\xff", "1\nx",
 		"\xff\xfea\x00\n\x00\x00\xd8b\x00\n\x00", "\xfe\xff\x00a\x00\n\x00", "\xef\xbb\xbf[{}]", "\x8a\xbf\n\xff\n",
+		"a,b\n\"5\\\" x\",\"\\\\\"\n1,\"\\\"\"\n2,3\n",
 		"sep=;\r\na;b\n1;2\n", "a;b\n1;2,5\n", "a|b\n", "SEP=", "\n\na\tb\n\n1\t2", "a,b\r\n , \"\" \r\n\r\n,\r\n",
 	} {
 		for i := range configs {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
@@ -38,6 +39,9 @@ func (c *csvRecords) readHeader(ctx context.Context, final bool) (bool, error) {
 
 	if c.scanner = layout.Scanner; c.scanner != nil {
 		c.content.Release(c.position.Offset - 1)
+		if c.decimals != nil {
+			c.decimals.separator = c.scanner.Separator()
+		}
 	}
 
 	return c.scanner != nil, nil
@@ -73,6 +77,12 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 // record. A file that was already read in part continues with a warning.
 func (c *csvRecords) reportLayout(layout format.CSVLayout) error {
 	isNew := c.position.Record == 0 || c.beganAtStart
+	if isClear, doubt := layout.MissingHeader(filepath.Base(c.path)); isClear {
+		layout.Doubt = doubt
+	} else if doubt != nil && layout.Doubt == nil && isNew {
+		c.noteOnce(doubt.Error())
+	}
+
 	switch {
 	case layout.Doubt == nil:
 	case isNew:

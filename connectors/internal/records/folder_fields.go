@@ -26,38 +26,55 @@ func newFolderFields(filePath string, table *message.Table) folderFields {
 		return fields
 	}
 
-	values := map[string]string{}
+	for _, field := range parseFolders(filePath) {
+		if !slices.ContainsFunc(table.Columns, func(column message.Column) bool { return strings.EqualFold(column.Name, field.name) }) {
+			fields.names, fields.members = append(fields.names, field.name), append(fields.members, field.member...)
+		}
+	}
+
+	if len(fields.names) > 0 {
+		fields.table = &message.Table{System: table.System, Schema: table.Schema, Name: table.Name, Columns: slices.Concat(table.Columns, folderColumns(fields.names))}
+	}
+
+	return fields
+}
+
+type folderField struct {
+	name   string
+	member []byte // ,"day":"2026-12-25"
+}
+
+// parseFolders returns the fields in a path. If a name repeats, the inner folder has its value.
+func parseFolders(filePath string) (fields []folderField) {
 	for folder := range strings.SplitSeq(path.Dir(filePath), "/") {
 		name, value, ok := strings.Cut(folder, "=")
-		name = unescapeFolder(name)
-		hasName := func(column message.Column) bool { return strings.EqualFold(column.Name, name) }
-		if !ok || name == "" || slices.ContainsFunc(table.Columns, hasName) {
+		if name = unescapeFolder(name); !ok || name == "" {
 			continue
 		}
 
-		if !slices.Contains(fields.names, name) {
-			fields.names = append(fields.names, name)
+		member := append(jsontext.AppendString([]byte(","), []byte(name)), ':')
+		if value == folders.NullValue {
+			member = append(member, "null"...)
+		} else {
+			member = jsontext.AppendString(member, []byte(unescapeFolder(value)))
 		}
 
-		values[name] = value
-	}
-
-	if len(values) == 0 {
-		return fields
-	}
-
-	fields.table = &message.Table{System: table.System, Schema: table.Schema, Name: table.Name, Columns: slices.Clone(table.Columns)}
-	for _, name := range fields.names {
-		fields.table.Columns = append(fields.table.Columns, message.Column{Name: name, Type: message.TypeText, Nullable: true})
-		fields.members = append(jsontext.AppendString(append(fields.members, ','), []byte(name)), ':')
-		if values[name] == folders.NullValue {
-			fields.members = append(fields.members, "null"...)
+		if i := slices.IndexFunc(fields, func(field folderField) bool { return field.name == name }); i >= 0 {
+			fields[i].member = member
 		} else {
-			fields.members = jsontext.AppendString(fields.members, []byte(unescapeFolder(values[name])))
+			fields = append(fields, folderField{name, member})
 		}
 	}
 
 	return fields
+}
+
+func folderColumns(names []string) (columns []message.Column) {
+	for _, name := range names {
+		columns = append(columns, message.Column{Name: name, Type: message.TypeText, Nullable: true})
+	}
+
+	return columns
 }
 
 // unescapeFolder decodes percent signs. Bytes that aren't UTF-8 stay escaped.

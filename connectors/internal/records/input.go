@@ -29,6 +29,8 @@ type Input struct {
 	keys   *crypt.Keys     // nil without encryption
 	table  *message.Table  // describes the records of csv; nil for other formats
 	turns  *message.Budget // counts the Parquet or Avro files that are being decoded
+
+	ambiguousTable *message.Table // nil if the decimal sign is set; see decimalCheck
 }
 
 // NewInput prepares reading local files or a pipe.
@@ -66,6 +68,10 @@ func (s *Input) BytesAfter(name string, at Position) int64 {
 // prepareDecoding derives what all readers share from the configuration.
 func (s *Input) prepareDecoding() (err error) {
 	s.table = s.Config.CellTable()
+	if s.table != nil && !s.Config.CSV.DecimalComma && !s.Config.CSV.DecimalPoint {
+		s.ambiguousTable = withAmbiguousPoint(s.table)
+	}
+
 	s.keys, err = s.Config.Encryption.Keys()
 	return err
 }

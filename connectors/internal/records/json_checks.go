@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
 )
 
@@ -45,6 +46,22 @@ func (l *lineRecords) checkLastLine(line []byte) {
 	if !l.isValue && !l.isStrict && !l.warnedOfStart && format.IsCutOffJSON(line) {
 		l.logSurprise(l.file.Name() + ": the last line is not valid JSON, so the text may be cut off (format: strict_json refuses such lines)")
 	}
+}
+
+// isObjectOfColumns reports whether JSON is like {"id":{"0":7},"name":{"0":"Ann"}}, which pandas writes by default.
+func isObjectOfColumns(payload []byte) bool {
+	var firstRow []byte
+	count := 0
+	for columns, ok := jsontext.NewMembers(payload); ok && columns.Next(); count++ {
+		rows, isObject := jsontext.NewMembers(columns.Value)
+		if !isObject || !rows.Next() || count > 0 && !bytes.Equal(rows.Name, firstRow) {
+			return false
+		}
+
+		firstRow = rows.Name
+	}
+
+	return count > 1 || string(firstRow) == "0"
 }
 
 // valueLine returns the line of the file for an offset in its JSON values. It returns 0 for pipes, and

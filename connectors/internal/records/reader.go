@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"sync/atomic"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -64,6 +67,11 @@ type Reader struct {
 	hasBuffers      bool     // the file was read since dropBuffers
 	heldError       error    // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
+
+	table    *message.Table // of csv
+	decimals *decimalCheck  // nil if there is nothing to find out
+	folders  textFolders
+	notes    []string // see noteOnce
 
 	findings   format.Findings
 	valueLines *format.ValueLines // nil until an error needs it
@@ -124,7 +132,7 @@ func (s *Input) NewReader(f *os.File, path string, claim connectors.Claim, at Po
 func (s *Input) configureReader(f content.File, path string, claim connectors.Claim, at Position) *Reader {
 	budget, spec := cmp.Or(claim.Budget, s.Budget), cmp.Or(claim.Spec, s.Spec)
 	r := &Reader{
-		file: f, path: path, isPipe: s.IsPipe, input: s, claim: claim, position: at,
+		file: f, path: path, isPipe: s.IsPipe, input: s, claim: claim, position: at, table: s.table,
 		budget:         budget,
 		pool:           message.NewPool(budget, disk.BlockBytes),
 		batchSize:      max(spec.BatchSize, 1),
@@ -135,6 +143,14 @@ func (s *Input) configureReader(f content.File, path string, claim connectors.Cl
 	}
 	if r.maxRecordBytes <= 0 {
 		r.maxRecordBytes = defaultMaxRecordBytes
+	}
+
+	if s.ambiguousTable != nil && spec.MayConvertCells() {
+		r.decimals = &decimalCheck{}
+	}
+
+	if !s.Config.IgnoreFolders {
+		r.folders.fields = parseFolders(filepath.ToSlash(path))
 	}
 
 	return r
@@ -378,6 +394,11 @@ func (r *Reader) getBatch(ctx context.Context) (*message.Batch, error) {
 
 // completeBatch completes a batch that begins at from and ends at r.position.
 func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch, error) {
+	if err := r.checkDecimals(b); err != nil {
+		b.Release()
+		return nil, err
+	}
+
 	size, exact, err := r.content.KnownSize()
 	if err != nil {
 		b.Release()
@@ -409,7 +430,12 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 		r.logAssumption("the last row looks like totals, but is read as a record (remove it, or add a filter)")
 	}
 
-	b.DescribeAll(r.input.table)
+	if end.AtEnd && end.Record == 1 && b.Len() == 1 && codec.ContentExtension(r.plainPath()) == ".json" && isObjectOfColumns(b.Payload(0)) {
+		r.logAssumption(`the file looks like the columns of a table, but is read as one record (in pandas, use to_json(orient="records", lines=True, date_format="iso"))`)
+	}
+
+	b.DescribeAll(r.table)
+	r.applyFolders(b)
 	r.addMetadata(b)
 
 	return b, nil
@@ -419,6 +445,14 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 func (r *Reader) logAssumption(what string) {
 	if r.claim.Log != nil && (r.assumed == nil || r.assumed.isNew(what)) {
 		r.claim.Log.Info("chose how to read a file by its content", "file", r.file.Name(), logging.Assumed, what)
+	}
+}
+
+// noteOnce is logAssumption for something that many records may show.
+func (r *Reader) noteOnce(what string) {
+	if !slices.Contains(r.notes, what) {
+		r.notes = append(r.notes, what)
+		r.logAssumption(what)
 	}
 }
 

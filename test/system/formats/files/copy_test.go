@@ -71,7 +71,7 @@ func TestMistakesNameTheirSetting(t *testing.T) {
 		"in.csv?format=parquet null:":            "not Parquet",
 		"a.parquet?encoding=utf-16le null:":      "encoding: has no effect",
 		"a.avro?mode=subscribe null:":            "mode: subscribe",
-		"in.csv?ignore_folders=true null:":       "ignore_folders: has an effect only",
+		"in.csv out.csv?ignore_folders=true":     "ignore_folders: has an effect only",
 		"in.csv data --append":                   "it is Parquet",
 		"in.csv a.parquet?format=normal":         "set format: parquet",
 		"in.csv a.parquet?csv.header=false":      "csv: has no effect",

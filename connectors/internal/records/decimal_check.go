@@ -1,0 +1,119 @@
+package records
+
+import (
+	"cmp"
+	"context"
+	"math"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
+)
+
+const (
+	// maxSurvey is how much text is searched for a decimal comma before a cell such as 1.250 is delivered.
+	maxSurvey = 256 << 20
+	// sampleRecords is how many records of a batch are searched for decimal points.
+	sampleRecords = 64
+
+	decimalHint = " (set csv.decimal_comma: true or csv.decimal_point: true)"
+)
+
+// decimalCheck finds out whether 1.250 may mean 1250 in a csv file whose decimal sign isn't set.
+type decimalCheck struct {
+	columnMarks
+	sawAmbiguous bool
+	surveyedTo   int64
+}
+
+// checkDecimals changes r.table if a batch needs it. It ends the check once the answer is known.
+func (r *Reader) checkDecimals(b *message.Batch) error {
+	check := r.decimals
+	if check == nil || r.position.Offset <= check.surveyedTo && check.summary()&decimalComma == 0 {
+		return nil
+	}
+
+	wasDelivered, isAmbiguous := check.sawAmbiguous, hasAmbiguousPoint(b.Arena)
+	if isAmbiguous || (wasDelivered || r.isPipe) && hasCommaBeforeDigit(b.Arena) {
+		check.observe(b, b.Len())
+	} else if check.columns == nil {
+		check.observe(b, sampleRecords)
+	}
+
+	check.sawAmbiguous = wasDelivered || isAmbiguous
+	if isAmbiguous && !wasDelivered && !r.isPipe && check.summary() != decimalPoint {
+		if err := r.surveyDecimals(); err != nil {
+			return err
+		}
+	}
+
+	switch found := check.summary(); {
+	case found == decimalPoint && (check.sawAmbiguous || check.separator == ','):
+		r.decimals = nil
+	case found&ambiguousPoint == 0:
+	case found&decimalComma != 0:
+		r.table, r.decimals = r.input.ambiguousTable, nil
+		r.logAssumption("the file has decimal commas, so cells such as 1.250 are not read as numbers" + decimalHint)
+		if wasDelivered {
+			r.logSurprise(r.file.Name() + ": decimal commas begin late, so earlier cells such as 1.250 may have become 1.25 (read it again with csv.decimal_comma: true)")
+		}
+	case check.separator == ';':
+		r.noteOnce("as a number, a cell such as 1.250 is read as 1.25" + decimalHint)
+	}
+
+	return nil
+}
+
+// surveyDecimals reads the file from its beginning with a second reader. Faults of the content are left to the first.
+func (r *Reader) surveyDecimals() error {
+	file := r.file
+	object, isObject := file.(*objectBytes)
+	if isObject {
+		file = object.newDownload()
+		defer file.Close()
+	}
+
+	// It holds one batch at a time. That must not wait for the memory of the batch that r holds.
+	claim := connectors.Claim{
+		Spec: cmp.Or(r.claim.Spec, r.input.Spec), Budget: message.NewBudget(message.DefaultBudget),
+		Reject: func(context.Context, connectors.BadRecord) error { return nil },
+	}
+	survey := r.input.configureReader(file, r.path, claim, Position{})
+	survey.isObject, survey.exitOnEmpty, survey.ahead.notBefore = true, r.exitOnEmpty, math.MaxInt64
+	survey.decimals, survey.folders, survey.batchSize = nil, textFolders{}, 1024
+	if err := survey.openContent(); err != nil {
+		return err
+	}
+
+	defer survey.content.Close()
+	defer survey.life.End()
+
+	for check := r.decimals; check.surveyedTo < maxSurvey && check.summary() != decimalPoint; {
+		b, err := survey.Read(r.life)
+		if err != nil {
+			break
+		}
+
+		if hasCommaBeforeDigit(b.Arena) {
+			check.observe(b, b.Len())
+		} else {
+			check.observe(b, sampleRecords)
+		}
+
+		check.surveyedTo = survey.position.Offset
+		b.Release()
+	}
+
+	if isObject {
+		return file.(*objectBytes).failure()
+	}
+
+	return r.life.Err()
+}
+
+// withAmbiguousPoint returns the table for files in which the check has found decimal commas.
+func withAmbiguousPoint(cells *message.Table) *message.Table {
+	cell, notation := *cells.Rest, *cmp.Or(cells.Rest.Notation, &message.Notation{})
+	cell.Notation, notation.AmbiguousPoint = &notation, true
+
+	return &message.Table{Rest: &cell}
+}

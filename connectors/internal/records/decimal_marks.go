@@ -1,0 +1,109 @@
+package records
+
+import (
+	"bytes"
+
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/message"
+)
+
+// marks is a set of the ways in which cells use points and commas.
+type marks uint8
+
+const (
+	ambiguousPoint marks = 1 << iota // 1.250
+	decimalPoint                     // 1.25, 0.125
+	decimalComma                     // 3,50
+	otherComma                       // 1,2,3 or 1,250.5
+)
+
+// columnMarks collects the marks of each column of a csv file.
+type columnMarks struct {
+	separator byte
+	columns   []marks
+}
+
+// observe looks at the first records of a batch.
+func (c *columnMarks) observe(b *message.Batch, records int) {
+	for i := range min(records, b.Len()) {
+		members, _ := jsontext.NewMembers(b.Payload(i))
+		for column := 0; members.Next(); column++ {
+			if column == len(c.columns) {
+				c.columns = append(c.columns, 0)
+			}
+
+			c.columns[column] |= c.classify(members.Value)
+		}
+	}
+}
+
+func (c *columnMarks) classify(cell []byte) marks {
+	cell = bytes.Trim(cell, "\" +-%€\u00a0")
+	if len(cell) == 0 || !isDigit(cell[len(cell)-1]) || len(bytes.TrimLeft(cell, "0123456789., \u00a0\u202f")) > 0 {
+		return 0
+	}
+
+	_, fraction, hasComma := bytes.Cut(cell, []byte(","))
+	switch {
+	case convert.MayGroupThousands(cell, '.'):
+		return ambiguousPoint
+	case !hasComma && bytes.Count(cell, []byte(".")) == 1:
+		return decimalPoint
+	case !hasComma, c.separator != ';' && convert.MayGroupThousands(cell, ','):
+		return 0
+	case bytes.ContainsAny(fraction, "., "):
+		return otherComma
+	}
+
+	return decimalComma
+}
+
+// summary returns the marks of the file. Within a column, 1.25 explains 1.250, and 1,2,3 shows that 1,2 is a list.
+func (c *columnMarks) summary() (all marks) {
+	for _, column := range c.columns {
+		if column&otherComma != 0 {
+			column &^= otherComma | decimalComma
+		}
+
+		if column&(decimalPoint|decimalComma) == decimalPoint {
+			column &^= ambiguousPoint
+		}
+
+		all |= column
+	}
+
+	return all
+}
+
+// hasAmbiguousPoint reports whether JSON has a string such as "1.250". It is much faster than observe.
+func hasAmbiguousPoint(text []byte) bool {
+	for {
+		at := bytes.IndexByte(text, '.')
+		end := at + len(".250")
+		if at < 0 || end >= len(text) {
+			return false
+		}
+
+		if text[end] == '"' || text[end] == ' ' {
+			before := bytes.TrimRight(text[:at], "0123456789+- ")
+			if bytes.HasSuffix(before, []byte(`:"`)) && convert.MayGroupThousands(bytes.TrimSpace(text[len(before):end]), '.') {
+				return true
+			}
+		}
+
+		text = text[at+1:]
+	}
+}
+
+func hasCommaBeforeDigit(text []byte) bool {
+	for i := 1; i < len(text); i++ {
+		if text[i-1] == ',' && isDigit(text[i]) {
+			return true
+		}
+	}
+
+	return false
+}
+
+func isDigit(c byte) bool { return c-'0' <= 9 }
