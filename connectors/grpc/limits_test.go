@@ -12,6 +12,9 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -85,6 +88,31 @@ func TestClientsThatStopInTheMiddleAreCutOff(t *testing.T) {
 
 		if got := misbehave(t, address, path, 1<<16, append(unfinished, "beginning"...)); got != "status 4" {
 			t.Errorf("%s: a client with half of a message got %s, want DEADLINE_EXCEEDED", path, got)
+		}
+	}
+}
+
+// Hazard: messages that are still arriving take more than --memory.
+func TestAMessageCountsAgainstTheBudgetWhileItArrives(t *testing.T) {
+	t.Parallel()
+	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	spec := decode(t, fmt.Sprintf("grpc: {url: %q, server_mode: true}", address), `"null": {}`)
+	source, err := builtin.Registry().Source(spec, connectors.Env{Node: "n1", Budget: message.NewBudget(8 << 10)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+
+	reader, err := source.Open(within(t), newClaim())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+
+	unfinished := append(binary.BigEndian.AppendUint32([]byte{0}, 100_000), make([]byte, 16_000)...)
+	for _, path := range []string{"/mqbridge.Bridge/Publish", "/mqbridge.Bridge/PublishBatch"} {
+		if got := misbehave(t, address, path, 1<<16, unfinished); got != "status 14" {
+			t.Fatalf("%s: got %s, want UNAVAILABLE", path, got)
 		}
 	}
 }
