@@ -20,7 +20,7 @@ import (
 )
 
 // exchange is an incoming gRPC call, handled as an HTTP/2 request. We don't use grpc-go's server,
-// because it can't pass a call on to the next run of a route, and needs a port of its own.
+// because it buffers each message in full before the memory budget can count it (docs/dependencies.md).
 type exchange struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
