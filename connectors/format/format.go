@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -23,6 +24,8 @@ type Config struct {
 	Compression string
 	// Schema may be nil.
 	Schema *SchemaConfig
+
+	shared *container.Shared // see ForOutput
 }
 
 // Formats of Config.Format, aliases resolved.

@@ -27,6 +27,15 @@ type FileEncoder = typed.FileEncoder
 // IsTyped reports whether files have a schema. A FileEncoder writes them, not an Encoder.
 func (c Config) IsTyped() bool { return c.Format == Parquet || c.Format == Avro }
 
+// ForOutput returns the configuration for one sink. Its file encoders compare their types, and warn only once.
+func (c Config) ForOutput(site connectors.Site) Config {
+	if c.IsTyped() {
+		c.shared = container.SharedOf(site.Env.Scope, site.Spec.Name, site.Leg)
+	}
+
+	return c
+}
+
 // NewFileEncoder returns the FileEncoder of a run. state is the State of an earlier one, or nil.
 func NewFileEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEncoder, error) {
 	return newFileEncoder(cfg, claim, state, false)
@@ -38,7 +47,10 @@ func NewFolderEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEnc
 }
 
 func newFileEncoder(cfg Config, claim connectors.Claim, state []byte, perTable bool) (FileEncoder, error) {
-	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded, PerTable: perTable}
+	options := container.Options{
+		Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded,
+		PerTable: perTable, WritesParts: true, Shared: cfg.shared,
+	}
 	encoder, err := options.NewEncoder(state)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("format %s: %w", cfg.Format, err), "")

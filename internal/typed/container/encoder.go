@@ -29,6 +29,11 @@ type Options struct {
 	Rounded func(column string)
 	// PerTable gives each source table a schema of its own.
 	PerTable bool
+	// WritesParts means that the files stay apart.
+	WritesParts bool
+	// Shared may be nil. A Spool also needs the id of its Partition.
+	Shared    *Shared
+	Partition string
 
 	avroSchema *avro.Schema // of an existing file, or nil
 }
@@ -40,6 +45,14 @@ func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
 		typed.Tolerance{IsOn: o.Settings.OnInexact != "fail", Report: o.Rounded}.Apply(encoder)
 
 		return encoder, err
+	}
+
+	if o.Shared == nil {
+		o.Shared = new(Shared)
+	}
+
+	if o.WritesParts && len(state) == 0 {
+		state = o.Shared.FirstState
 	}
 
 	if o.PerTable {
@@ -56,6 +69,7 @@ func (o Options) newReporting(state []byte) (*tabular.Encoder, error) {
 	}
 
 	encoder.Log, encoder.WarnsOfSpark = o.Log, o.Format == Parquet
+	encoder.History, encoder.WritesParts = &o.Shared.history, o.WritesParts
 	encoder.ReportRounded(o.Rounded)
 
 	return encoder, nil
@@ -75,10 +89,16 @@ func (o Options) newTabular(state []byte) (*tabular.Encoder, error) {
 	return tabular.NewEncoder(backend, o.Settings, state)
 }
 
+// silent returns the options for an encoder that neither logs nor uses up a warning.
+func (o Options) silent() Options {
+	o.Log, o.Shared = slog.New(slog.DiscardHandler), nil
+	return o
+}
+
 // newRecoder returns an encoder for records that were written before. It changes neither the schema nor a value.
 func (o Options) newRecoder(state []byte) (typed.FileEncoder, error) {
-	o.Settings.OnInexact, o.Log = "fail", slog.New(slog.DiscardHandler)
-	encoder, err := o.NewEncoder(state)
+	o.Settings.OnInexact = "fail"
+	encoder, err := o.silent().NewEncoder(state)
 	if widening, ok := encoder.(*tabular.Encoder); ok && err == nil {
 		widening.Freeze()
 	}
@@ -186,8 +206,7 @@ func (o Options) tryRecoding(ctx context.Context, state []byte, files ...segment
 
 // encodeNulls returns a file with one record. It has the columns of an earlier state and of a table.
 func (o Options) encodeNulls(earlier []byte, table *message.Table) (file *io.SectionReader, state []byte, _ error) {
-	o.Log = slog.New(slog.DiscardHandler)
-	encoder, err := o.NewEncoder(earlier)
+	encoder, err := o.silent().NewEncoder(earlier)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -25,6 +25,14 @@ type copier interface {
 // Join writes one file with the records of base and the flushed ones of the spool, which must have some.
 // It has the last schema. Records that have to be encoded again pass through scratch.
 func (s *Spool) Join(ctx context.Context, w io.Writer, base *io.SectionReader, scratch SpoolFile) error {
+	restored, err := s.restoreSpellings(ctx, scratch)
+	if err != nil {
+		return err
+	} else if restored != nil {
+		_, err := io.Copy(cancelableWriter{w, ctx.Err}, restored)
+		return err
+	}
+
 	model, err := s.model(base)
 	if err != nil {
 		return err

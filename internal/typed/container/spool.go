@@ -38,11 +38,15 @@ type SpoolState struct {
 	Schema []byte `json:"schema,omitempty"`
 	// KeepsTypes means that the file existed before. One odd value must not turn its numbers into text.
 	KeepsTypes bool `json:"keeps_types,omitempty"`
+	// Checksum is the sum of the hashes of all messages, also of those in the visible file. It is 0 if some are unknown.
+	Checksum uint64 `json:"checksum,omitempty,string"`
+	// Respellings are warnings about columns that have become text since the last Join.
+	Respellings []string `json:"respellings,omitempty"`
 }
 
 // Cleared returns the state without its records.
 func (s SpoolState) Cleared() SpoolState {
-	return SpoolState{Schema: s.Schema, KeepsTypes: s.KeepsTypes}
+	return SpoolState{Schema: s.Schema, KeepsTypes: s.KeepsTypes, Checksum: s.Checksum}
 }
 
 // IsOneFile reports whether the spool needs no Join.
@@ -57,10 +61,11 @@ type SpoolFile interface {
 // Spool collects the records of one file, which Join then makes. Unlike that file, it can be cut off at each
 // commit, and its schema can widen: both end a segment. Only one goroutine may use it.
 type Spool struct {
-	options Options
-	file    SpoolFile
-	encoder typed.FileEncoder
-	state   SpoolState
+	options     Options
+	file        SpoolFile
+	encoder     typed.FileEncoder
+	state       SpoolState
+	hasChecksum bool
 
 	recent []recentSegment  // since the last Flush
 	writer *io.OffsetWriter // of the last of them, while it is open
@@ -75,6 +80,7 @@ type recentSegment struct {
 
 // NewSpool continues a spool. base is the file that the records will be added to, and may be empty.
 func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolState, base *io.SectionReader) (_ *Spool, err error) {
+	hasChecksum := state.Checksum != 0 || base.Size() == 0 && state.Length == 0
 	if base.Size() > 0 && len(state.Schema) == 0 {
 		state.KeepsTypes = true
 		if options, state.Schema, err = options.adopt(ctx, base); err != nil {
@@ -91,7 +97,7 @@ func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolS
 		widening.PinTypes()
 	}
 
-	return &Spool{options: options, file: file, encoder: encoder, state: state}, nil
+	return &Spool{options: options, file: file, encoder: encoder, state: state, hasChecksum: hasChecksum}, nil
 }
 
 // Write adds messages [i, j). After a *fault.RowsError, it has added none. Other errors are final.
@@ -129,9 +135,14 @@ func (s *Spool) Write(batch *message.Batch, i, j int) error {
 
 	if len(refused.Rows) > 0 {
 		s.hold(batch, i, j, refused.Rows)
+		return refused.AsError()
 	}
 
-	return refused.AsError()
+	for ; i < j && s.hasChecksum; i++ {
+		s.state.Checksum += hashMessage(batch, i)
+	}
+
+	return nil
 }
 
 func (s *Spool) hold(batch *message.Batch, i, j int, refused []fault.RowError) {
@@ -191,6 +202,7 @@ func (s *Spool) endSegment() error {
 		return err
 	}
 
+	s.noteRespellings()
 	last := &s.recent[len(s.recent)-1]
 	last.Size, _ = s.writer.Seek(0, io.SeekCurrent) // it only returns a number
 	s.writer = nil

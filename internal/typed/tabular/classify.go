@@ -48,6 +48,8 @@ func (c *classifier) shapeOf(raw []byte, from *message.Column, target *field) sh
 		return c.cell(raw, from).with(fromCell)
 	case raw[0] == '"' && target.shape.has(fromTable):
 		return c.editedString(raw, target)
+	case raw[0] == '"' && target.column.Type == message.TypeFloat && c.numberOrWord(unquoted(raw)) == infiniteShape:
+		return infiniteShape // JSON has no other spelling for NaN
 	case raw[0] == '{' && isExtended(from):
 		if wrapped, ok := c.extended(raw, from); ok {
 			return wrapped

@@ -34,7 +34,12 @@
 //	the cells 1.1 and 1.10, or 12E3        string
 //
 // A payload that isn't an object is a bad record. Half of a surrogate pair becomes U+FFFD in a string, and is
-// a bad record in json. A typed column of cells loses its spellings, even if it becomes a string later.
+// a bad record in json.
+//
+// # Types that change
+//
+// Parts never change, so they agree only if a Survey has seen all records first. Otherwise the encoders warn.
+// A typed column of cells loses its spellings. If it becomes a string later, package container reads the input again.
 //
 // # Given types
 //

@@ -27,6 +27,8 @@ type Encoder struct {
 	History *History
 	// WarnsOfSpark is for formats that have the setting compatibility.
 	WarnsOfSpark bool
+	// WritesParts means that the files stay apart, so their schemas should agree.
+	WritesParts bool
 
 	settings Settings
 	backend  Backend
@@ -38,8 +40,11 @@ type Encoder struct {
 	hasBegun       bool // the backend has the schema
 	isFrozen       bool
 
-	warned    *warnings
-	lastTable *message.Table
+	warned          *warnings
+	lastTable       *message.Table
+	table           tableName // set by Tables
+	hasEarlierFiles bool
+	respellings     []string
 }
 
 // warnings are those that were logged.
@@ -83,7 +88,10 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	initial := newSchema(root, settings)
 	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
 
-	return &Encoder{History: new(History), settings: settings, backend: backend, parser: parser, ended: initial, current: initial, warned: new(warnings)}, nil
+	return &Encoder{
+		History: new(History), settings: settings, backend: backend, parser: parser, ended: initial, current: initial,
+		warned: new(warnings), hasEarlierFiles: len(state) > 0,
+	}, nil
 }
 
 // ReportRounded sets the function that gets the column of each value that is rounded without on_inexact.
@@ -255,21 +263,6 @@ func (e *Encoder) warnOnce(hasWarned *bool, text string, attributes ...any) {
 	*hasWarned = true
 }
 
-// warnOfLostTypes names the fields that become text or JSON after files have stored their values in another
-// type. Those have lost their spelling: the cell 5 of a decimal is now "5.00".
-func (e *Encoder) warnOfLostTypes(earlier, now *field, prefix string) {
-	for i, before := range earlier.children {
-		after := now.children[i]
-		switch typ := after.column.Type; {
-		case after.nesting() != 0:
-			e.warnOfLostTypes(before, after, prefix+after.name+".")
-		case before.shape.kinds() != 0 && !after.hasSameType(before) && (typ == message.TypeText || typ == message.TypeJSON):
-			e.Log.Warn("a column becomes "+after.column.Native+", but earlier records keep the spelling of its old type (to avoid that, give its type with the setting schema)",
-				"column", prefix+after.name, "old_type", shorten(before.describe().Native), logging.Surprise)
-		}
-	}
-}
-
 // write passes the parsed record to the backend.
 func (e *Encoder) write(file int, jsonNulls []uint32) error {
 	for _, column := range jsonNulls {
@@ -285,8 +278,8 @@ func (e *Encoder) begin() error {
 		return err
 	}
 
-	if e.Log != nil {
-		e.warnOfLostTypes(e.ended.root, e.current.root, "")
+	if e.WritesParts {
+		e.warnOfDifferences()
 	}
 
 	if e.WarnsOfSpark {
@@ -325,7 +318,8 @@ func (e *Encoder) EndFiles() error {
 		}
 	}
 
-	e.ended = e.current
+	e.respellings = describeRespellings(e.ended.stored, e.current.stored)
+	e.ended, e.hasEarlierFiles = e.current, e.hasEarlierFiles || e.hasBegun
 	e.resetSet()
 
 	return nil

@@ -35,6 +35,14 @@ var _ typed.FileEncoder = (*Tables)(nil)
 
 type tableName struct{ schema, name string }
 
+func nameOf(table *message.Table) tableName {
+	if table == nil {
+		return tableName{}
+	}
+
+	return tableName{table.Schema, table.Name}
+}
+
 // schemaGroup is one schema, and the tables that have it.
 type schemaGroup struct {
 	// tables is empty for the state of a plain Encoder. All tables keep sharing that, as their earlier files do.
@@ -91,11 +99,7 @@ func (t *Tables) Append(file int, batch *message.Batch, i, j int) (int, error) {
 }
 
 func (t *Tables) appendRecord(file *tableFile, payload []byte, row message.Row) (err error) {
-	var name tableName
-	if row.Table != nil {
-		name = tableName{row.Table.Schema, row.Table.Name}
-	}
-
+	name := nameOf(row.Table)
 	known := t.byName[name]
 	if len(t.groups) > 0 && len(t.groups[0].tables) == 0 {
 		known = t.groups[0]
@@ -129,7 +133,7 @@ func (t *Tables) beginFile(file *tableFile, group *schemaGroup, payload []byte, 
 			return err
 		}
 
-		encoder.warned = t.warned
+		encoder.warned, encoder.table = t.warned, nameOf(row.Table)
 	}
 
 	if err := encoder.accept(payload, row.Table); err != nil {

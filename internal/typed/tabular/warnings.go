@@ -16,6 +16,7 @@ const maxWarnings = 20
 type History struct {
 	mu       sync.Mutex
 	warnings map[string][]string // by their format
+	schemas  map[tableName]*field
 }
 
 func (h *History) addWarning(format, text string) (isNew bool) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -353,6 +354,9 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 	return hideRouteName(err, id)
 }
 
+// minSurveyRecords lets the types of a copy with --limit fit what --resume adds, and keeps a trial quick.
+const minSurveyRecords = 1_000_000
+
 func copyJob(c *cli.App, o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) run.Job {
 	id := spec.Name
 	j := run.Job{Name: id, Text: []byte(spec.Normalized()), Options: o.Options, Registry: registry, Fresh: !o.resume, Hidden: "route " + id + " "}
@@ -367,9 +371,14 @@ func copyJob(c *cli.App, o copyOptions, spec *route.Spec, registry *connectors.R
 		j.Registry = registry.WithSources(b.WrapSource)
 	}
 
+	if j.Unbounded, j.SurveyRecords = registry, math.MaxInt64; o.limit > 0 {
+		j.SurveyRecords = max(o.limit, minSurveyRecords)
+	}
+
 	j.OnApplied = func() error { return o.times.Save(o.DataDir) }
 	if o.times.isSet() {
 		j.Registry = j.Registry.WithSources(o.times.wrapSource)
+		j.Unbounded = registry.WithSources(o.times.wrapSource)
 		fmt.Fprintln(c.Err, o.times.describe(time.Now()))
 	}
 

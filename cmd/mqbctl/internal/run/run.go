@@ -105,6 +105,8 @@ type Job struct {
 	overrides []route.Override
 	// Fresh deletes the positions of earlier runs.
 	Fresh bool
+	// resumes: the directory had a state before this job.
+	resumes bool
 	// continued: the directory has positions of earlier runs.
 	continued bool
 	// Summary receives the result; nil is standard output.
@@ -117,11 +119,16 @@ type Job struct {
 	Sample string
 	// OnApplied is called when the routes are stored, and before they run. It may be nil.
 	OnApplied func() error
+	// SurveyRecords is how many records may be read beforehand, to choose the types of parts.
+	SurveyRecords int64
+	// Unbounded is Registry without the limits of a copy, for reading the input once more. It may be nil.
+	Unbounded *connectors.Registry
 }
 
 // Execute runs a job until it ends. moved reports whether it read any records.
 func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	started := time.Now()
+	j.resumes = !j.Fresh && datadir.HasState(j.Options.DataDir)
 	scr := cli.NewScreen(c.Err)
 	inner := *c
 	c = &inner
@@ -178,6 +185,10 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	}
 
 	if err := l.checkEndpoints(ctx, list); err != nil {
+		return false, err
+	}
+
+	if err := l.offerInputs(ctx, list); err != nil {
 		return false, err
 	}
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
+	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/parts"
@@ -31,6 +32,9 @@ type sink struct {
 	dir   string // of the parts
 	codec codec.Codec
 	keys  *crypt.Keys // nil without encryption
+
+	site       connectors.Site
+	partFormat format.Config
 
 	mu     sync.Mutex
 	shared *sharedStream // of the writers to a pipe
@@ -52,7 +56,7 @@ func New(config any, site connectors.Site) (connectors.Sink, error) {
 		return nil, fmt.Errorf("file sink: %w", err)
 	}
 
-	return &sink{cfg: cfg, spec: site.Spec, dir: filepath.Clean(cfg.Path), codec: c, keys: keys}, nil
+	return &sink{cfg: cfg, spec: site.Spec, dir: filepath.Clean(cfg.Path), codec: c, keys: keys, site: site, partFormat: cfg.ContentFormat().ForOutput(site)}, nil
 }
 
 // Prepare implements connectors.Sink. There is nothing to connect to, and only a claim allows
@@ -154,5 +158,5 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, spec *rout
 
 	claim.Spec = spec
 	place := partdir.New(s.dir, s.spec.Access, s.cfg.FileMode())
-	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.cfg.ContentFormat(), Codec: s.codec, Keys: s.keys, Folders: &s.cfg.FolderConfig})
+	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.partFormat, Codec: s.codec, Keys: s.keys, Folders: &s.cfg.FolderConfig})
 }

@@ -48,8 +48,11 @@ func (w *TypedWriter) open(ctx context.Context) error {
 
 // openSpool also checks that records can be added to the visible file.
 func (w *TypedWriter) openSpool(ctx context.Context, state container.SpoolState) (err error) {
-	cfg := w.sink.cfg
-	options := container.Options{Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log, Rounded: w.claim.Rounded}
+	cfg, site := w.sink.cfg, w.sink.site
+	options := container.Options{
+		Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.SchemaConfig, Log: w.claim.Log, Rounded: w.claim.Rounded,
+		Shared: container.SharedOf(site.Env.Scope, w.claim.Route, site.Leg), Partition: w.claim.Partition.ID,
+	}
 	if w.spool, err = container.NewSpool(ctx, options, &w.stored, state, w.visible()); err != nil && ctx.Err() == nil {
 		return connectors.Permanent(w.wrapError("append to", err), "write to another file")
 	}
