@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -14,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
+	"github.com/mqbridge/mqb/internal/typed/spill"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -33,6 +35,7 @@ type typedDecoder struct {
 
 	records typed.FileReader // nil while it is closed
 	stored  watchedFile
+	spill   spill.Area
 	size    int64
 	folders folderFields
 	place   typed.Place // of the next record
@@ -56,8 +59,14 @@ func (f *watchedFile) ReadAt(p []byte, offset int64) (int, error) {
 
 // open prepares reading at d.place.
 func (d *typedDecoder) open(file io.ReaderAt, size int64) error {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+
+	if unpacked, ok := file.(unpackedFile); ok && unpacked.isSecret {
+		d.spill.Refusal = errors.New("an encrypted file must fit into memory")
+	}
+
 	d.stored, d.size, d.failure = watchedFile{file: file}, size, nil
-	limits := container.Limits{Memory: decoderMemory(d.claim.Budget), RecordBytes: int(cmp.Or(d.claim.Spec.MaxRecordBytes, defaultMaxRecordBytes))}
+	limits := container.Limits{Memory: decoderMemory(d.claim.Budget), RecordBytes: int(cmp.Or(d.claim.Spec.MaxRecordBytes, defaultMaxRecordBytes)), Spill: &d.spill}
 	records, err := container.Format(d.cfg.Format).Open(&d.stored, size, d.place, limits)
 	if err != nil {
 		return d.describeError(err)
@@ -100,6 +109,7 @@ func (d *typedDecoder) readBatch(ctx context.Context, pool *message.Pool) (*mess
 		return nil, d.failure
 	}
 
+	d.spill.CountWork(int64(len(batch.Arena)))
 	batch.MarkFramed()
 	if d.cfg.SourceMetadata {
 		addSourceMetadata(batch, d.name)
@@ -111,6 +121,8 @@ func (d *typedDecoder) readBatch(ctx context.Context, pool *message.Pool) (*mess
 // fillBatch decodes straight into the arena, as lines. It leaves room for one more record, so that the
 // arena rarely has to grow.
 func (d *typedDecoder) fillBatch(ctx context.Context, batch *message.Batch) error {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+
 	for limit := max(d.claim.Spec.BatchSize, 1); batch.Read < limit && len(batch.Arena) < disk.BlockBytes*7/8; batch.Read++ {
 		start := len(batch.Arena)
 		arena, err := d.records.Next(batch.Arena)
@@ -168,7 +180,7 @@ func (d *typedDecoder) describeError(cause error) error {
 
 	switch {
 	case container.IsMemoryLimit(cause):
-		hint = "raise --memory if you trust the file"
+		hint = d.memoryHint()
 	case container.Format(d.cfg.Format).IsIncomplete(cause):
 		cause = container.ErrIncomplete
 	case errors.Is(cause, io.EOF):
@@ -178,10 +190,24 @@ func (d *typedDecoder) describeError(cause error) error {
 	return &connectors.Error{Class: connectors.ClassData, Err: fmt.Errorf("%s: %w", where, cause), Hint: hint}
 }
 
+func (d *typedDecoder) memoryHint() string {
+	hint, memory := "raise --memory if you trust the file", decoderMemory(d.claim.Budget)
+	if needed := container.Format(d.cfg.Format).NeededMemory(&d.stored, d.size, memory); needed > memory {
+		hint = fmt.Sprintf("set --memory %dMiB if you trust the file", needed>>20+1)
+	}
+
+	if d.spill.Refusal != nil {
+		hint += "; " + d.spill.Refusal.Error()
+	}
+
+	return hint
+}
+
 func (d *typedDecoder) close() {
 	if d.records != nil {
 		d.records.Close()
 	}
 
+	d.spill.Close()
 	d.records, d.stored = nil, watchedFile{}
 }

@@ -23,7 +23,8 @@ const maxUnpackedBytes = 16 << 30
 // file. Decoders of Parquet begin at the end. The zero value is closed.
 type unpackedFile struct {
 	io.ReaderAt
-	size int64
+	size     int64
+	isSecret bool // it was encrypted, so no disk may get any of it
 }
 
 // typedPacking returns the layers around a Parquet or Avro file.
@@ -41,7 +42,7 @@ func (s *Input) unpack(ctx context.Context, name string, from content.Feed, budg
 	if s.keys != nil {
 		var plain bytes.Buffer
 		size, err := copyWithin(ctx, &plain, from, name, decoderMemory(budget), "it is decrypted in memory: raise --memory")
-		return unpackedFile{bytes.NewReader(plain.Bytes()), size}, err
+		return unpackedFile{bytes.NewReader(plain.Bytes()), size, true}, err
 	}
 
 	temporary, err := disk.CreateUnnamed("")
@@ -55,7 +56,7 @@ func (s *Input) unpack(ctx context.Context, name string, from content.Feed, budg
 		return unpackedFile{}, err
 	}
 
-	return unpackedFile{temporary, size}, nil
+	return unpackedFile{ReaderAt: temporary, size: size}, nil
 }
 
 func copyWithin(ctx context.Context, to io.Writer, from io.Reader, name string, limit int64, hint string) (size int64, _ error) {

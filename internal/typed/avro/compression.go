@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/typed/spill"
 )
 
 const (
@@ -28,10 +29,11 @@ const (
 	minZstdWindow = 8 << 20
 )
 
-// decompressor returns ErrMemoryLimit for a block of more than limit bytes.
+// decompressor returns ErrMemoryLimit for a block of more than limit bytes, unless spill has room.
 type decompressor struct {
 	name   string
 	limit  int
+	spill  *spill.Area
 	input  bytes.Reader
 	output []byte
 	flate  io.Reader
@@ -83,13 +85,18 @@ func (d *decompressor) decompress(block []byte) ([]byte, error) {
 func (d *decompressor) readAll(stream io.Reader) ([]byte, error) {
 	for d.output = d.output[:0]; ; {
 		size := len(d.output)
-		if size == cap(d.output) {
+		switch {
+		case size < cap(d.output):
+		case size <= d.limit:
 			d.output = append(make([]byte, 0, min(2*size+64<<10, d.limit+1)), d.output...)
+		case int64(size) >= spill.MaxBuffer || !d.growOnDisk(&d.output, min(2*int64(size), spill.MaxBuffer)):
+			return nil, ErrMemoryLimit
 		}
 
 		n, err := stream.Read(d.output[size:cap(d.output)])
+		d.spill.CountWork(int64(n))
 		switch d.output = d.output[:size+n]; {
-		case len(d.output) > d.limit, errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
+		case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
 			return nil, ErrMemoryLimit
 		case err == io.EOF:
 			return d.output, nil
@@ -107,7 +114,7 @@ func (d *decompressor) decodeSnappy(block []byte) ([]byte, error) {
 	switch {
 	case err != nil || size > maxRatio*end:
 		return nil, s2.ErrCorrupt
-	case size > d.limit:
+	case size > d.limit && !d.growOnDisk(&d.output, int64(size)):
 		return nil, ErrMemoryLimit
 	}
 
@@ -117,6 +124,21 @@ func (d *decompressor) decodeSnappy(block []byte) ([]byte, error) {
 	}
 
 	return d.output, err
+}
+
+// growOnDisk gives a buffer a capacity, and keeps its content. It returns false if there is no room.
+func (d *decompressor) growOnDisk(buffer *[]byte, capacity int64) bool {
+	if capacity <= int64(cap(*buffer)) {
+		return true
+	}
+
+	larger := d.spill.Take(capacity)
+	if larger != nil {
+		d.spill.Release(*buffer)
+		*buffer = append(larger[:0], *buffer...)
+	}
+
+	return larger != nil
 }
 
 func (d *decompressor) close() {

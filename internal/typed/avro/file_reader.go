@@ -9,6 +9,7 @@ import (
 	"io"
 
 	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/internal/typed/spill"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,6 +23,8 @@ type Options struct {
 	// MaxMemory bounds the buffers; 0 means 1 GiB. A block may have a quarter of it, since it is held
 	// compressed, in the decompressor's window, and twice while its buffer grows.
 	MaxMemory int64
+	// Spill takes larger blocks. It may be nil, and must outlive the reader.
+	Spill *spill.Area
 	// MaxRecordBytes limits the JSON of a record; 0 means 64 MiB. A larger one is a *typed.RecordError.
 	MaxRecordBytes int
 	// Reader is the schema that records are resolved to. nil means that of the file.
@@ -61,6 +64,7 @@ func OpenFile(file io.ReaderAt, size int64, at typed.Place, options Options) (_ 
 		return nil, err
 	}
 
+	r.decompressor.spill = options.Spill
 	r.table, r.block.end = schema.table, r.header.Size
 	if err := r.seek(at); err != nil {
 		r.Close()
@@ -137,7 +141,7 @@ func (r *fileReader) loadBlock(start int64) error {
 		return err
 	}
 
-	if block.end-block.dataStart-syncBytes > int64(r.decompressor.limit) {
+	if size := block.end - block.dataStart; size-syncBytes > int64(r.decompressor.limit) && !r.decompressor.growOnDisk(&r.file.buffer, size) {
 		return r.blockTooLarge()
 	}
 

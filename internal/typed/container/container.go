@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
 	"github.com/mqbridge/mqb/internal/typed/parquetread"
+	"github.com/mqbridge/mqb/internal/typed/spill"
 )
 
 // Format is the name of a format, and the extension of its files.
@@ -72,14 +73,15 @@ func IsMarker(path string) bool {
 type Limits struct {
 	Memory      int64
 	RecordBytes int
+	Spill       *spill.Area // takes what exceeds Memory; may be nil
 }
 
 // Open returns a reader that begins at a place.
 func (f Format) Open(file io.ReaderAt, size int64, at typed.Place, limits Limits) (records typed.FileReader, err error) {
 	if f == Avro {
-		records, err = avro.OpenFile(file, size, at, avro.Options{MaxMemory: limits.Memory, MaxRecordBytes: limits.RecordBytes})
+		records, err = avro.OpenFile(file, size, at, avro.Options{MaxMemory: limits.Memory, MaxRecordBytes: limits.RecordBytes, Spill: limits.Spill})
 	} else {
-		records, err = parquetread.Open(file, size, at, parquetread.Options{MaxMemory: limits.Memory, MaxRecordBytes: limits.RecordBytes})
+		records, err = parquetread.Open(file, size, at, parquetread.Options{MaxMemory: limits.Memory, MaxRecordBytes: limits.RecordBytes, Spill: limits.Spill})
 	}
 
 	if err != nil {
@@ -124,6 +126,15 @@ func readRange(file io.ReaderAt, offset, length int64) ([]byte, error) {
 // IsIncomplete reports whether an error of a reader may go away when the file grows.
 func (f Format) IsIncomplete(err error) bool {
 	return errors.Is(err, ErrIncomplete) || f == Avro && errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// NeededMemory returns a Limits.Memory that is enough for a file which has exceeded memory, or 0 if that is unknown.
+func (f Format) NeededMemory(file io.ReaderAt, size, memory int64) int64 {
+	if f == Avro {
+		return 0 // most blocks don't state their decoded size
+	}
+
+	return parquetread.NeededMemory(file, size, memory)
 }
 
 // IsMemoryLimit reports whether a reader has failed because of Limits.Memory.

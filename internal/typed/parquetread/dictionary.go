@@ -49,6 +49,7 @@ func (c *column) readDictionary(h *pageHeader) {
 
 	stored := c.readStored(h)
 	c.codecs.decompress(c.chunk.codec, c.memory.resize(&d.page, int64(h.size), "a dictionary"), stored)
+	c.input.releaseSpilled()
 
 	if d.count, d.width = h.count, c.width; d.width == 0 {
 		c.memory.resize(&d.offsets, 4*int64(d.count), "a dictionary's index")
@@ -71,7 +72,7 @@ func (d *dictionary) spellAll(spell speller, memory *budget) bool {
 	}
 
 	text := memory.resize(&d.spelled, room, "a dictionary")[:0]
-	memory.resize(&d.spelledOffsets, 4*int64(d.count+1), "a dictionary's index")
+	clear(memory.resize(&d.spelledOffsets, 4*int64(d.count+1), "a dictionary's index"))
 
 	for i := range d.count {
 		var err error

@@ -90,6 +90,13 @@ func (w *window) fill(from, size int64) {
 	w.source.read(w.buffer[n:], from+int64(n))
 }
 
+// releaseSpilled lets the next column use a buffer on disk that was read to its end.
+func (w *window) releaseSpilled() {
+	if w.offset == w.start+int64(len(w.buffer)) && w.memory.spill.Release(w.buffer) {
+		w.buffer = nil
+	}
+}
+
 // fetcher points the windows of the columns at their chunks. A large chunk is read piece by piece. Small
 // ones share requests, also across row groups.
 type fetcher struct {

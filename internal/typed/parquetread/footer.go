@@ -35,6 +35,7 @@ type footer struct {
 // chunk is where a row group has the pages of a column.
 type chunk struct {
 	start, size int64
+	decodedSize int64 // only for estimates
 	values      int64 // with nulls
 	physical    format.Type
 	codec       format.CompressionCodec
@@ -186,6 +187,8 @@ func readChunkMetadata(t *thriftReader) (c chunk) {
 			c.codec = format.CompressionCodec(t.readInt32())
 		case 5:
 			c.values = t.readInt64()
+		case 6:
+			c.decodedSize = t.readInt64()
 		case 7:
 			c.size = t.readInt64()
 		case 9:

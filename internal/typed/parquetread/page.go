@@ -149,7 +149,9 @@ func (c *column) readData(h *pageHeader) {
 
 	if c.chunk.codec != format.Uncompressed && !h.isUncompressed {
 		c.codecs.decompress(c.chunk.codec, c.memory.resize(&c.page, int64(size), "a page"), data)
-		data = c.page
+		if data = c.page; h.kind == format.DataPage { // the levels of version 2 are still in the input
+			c.input.releaseSpilled()
+		}
 	}
 
 	if h.kind == format.DataPage {

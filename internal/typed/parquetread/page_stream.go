@@ -34,6 +34,12 @@ func (c *column) streamPage(h *pageHeader) bool {
 		return false
 	}
 
+	// A stream reads its page twice, and the streams of many columns would fill the memory.
+	isWorthIt := int64(h.size) > c.memory.limit/4 && c.memory.used < c.memory.limit*5/8
+	if !isWorthIt && c.memory.spill.HasRoom(needed) {
+		return false
+	}
+
 	// Damage may show only at the end of a page, so a first pass checks it. If that fails, reading the
 	// page whole either works or gives the reason.
 	start := c.input.offset

@@ -16,6 +16,7 @@ import (
 	"math/bits"
 
 	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/internal/typed/spill"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 )
@@ -28,6 +29,8 @@ type Options struct {
 	// MaxRecordBytes limits the JSON of a record. A larger one is a *typed.RecordError with
 	// ErrRecordTooLarge. 0 means a sixteenth of MaxMemory.
 	MaxRecordBytes int
+	// Spill takes the buffers that don't fit into MaxMemory. It may be nil, and must outlive the reader.
+	Spill *spill.Area
 }
 
 const defaultMaxMemory = 1 << 30
@@ -57,7 +60,7 @@ func Open(file io.ReaderAt, size int64, at typed.Place, options Options) (_ type
 	}()
 
 	r := &reader{source: source{file: file, size: size}, next: at.Record}
-	r.memory.limit = cmp.Or(options.MaxMemory, defaultMaxMemory)
+	r.memory = budget{limit: cmp.Or(options.MaxMemory, defaultMaxMemory), spill: options.Spill}
 	r.footer.read(&r.source, &r.memory)
 	if at.Record < 0 || at.Record > r.footer.rows {
 		return nil, fmt.Errorf("can't resume after record %d: the Parquet file has %s", at.Record, wording.Count(r.footer.rows, "record"))
@@ -70,6 +73,13 @@ func Open(file io.ReaderAt, size int64, at typed.Place, options Options) (_ type
 	for _, c := range r.root.columns {
 		c.memory, c.codecs = &r.memory, &r.codecs
 		c.dictionary.maxSpelled = int(min(maxSpelledBytes, r.memory.limit/16)) / len(r.root.columns)
+	}
+
+	if options.Spill != nil && at.Record == 0 && !options.Spill.HasRoom(spill.MaxBuffer) {
+		if err := r.tryLargeGroups(); err != nil {
+			r.Close()
+			return nil, err
+		}
 	}
 
 	return r, nil
@@ -133,6 +143,14 @@ func (r *reader) openGroup() {
 		r.groupEnd += rows
 	}
 
+	r.openChunks(rows)
+	for _, c := range r.root.columns {
+		r.record.current = c
+		c.skipRecords(r.next - (r.groupEnd - rows))
+	}
+}
+
+func (r *reader) openChunks(rows int64) {
 	for _, c := range r.root.columns {
 		// Closing a stream moves the input to the end of its page, so it must happen before openChunks.
 		c.closeStream()
@@ -148,11 +166,6 @@ func (r *reader) openGroup() {
 
 	r.record.current = nil
 	r.fetcher.openChunks()
-
-	for _, c := range r.root.columns {
-		r.record.current = c
-		c.skipRecords(r.next - (r.groupEnd - rows))
-	}
 }
 
 func (r *reader) checkGroupEnd() {
