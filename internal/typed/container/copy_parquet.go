@@ -12,6 +12,8 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
+	"github.com/mqbridge/mqb/internal/typed/parquetwrite"
+
 	"github.com/mqbridge/mqb/internal/typed/arrowschema"
 	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 )
@@ -30,6 +32,9 @@ type parquetCopier struct {
 	out    io.Writer
 	offset int64
 	footer *format.FileMetaData
+	// groups is serialized, which takes a fraction of the memory. A wide file has many chunks.
+	groups     []byte
+	groupCount int
 }
 
 // newParquetCopier begins a file like model, with the metadata of base.
@@ -125,14 +130,20 @@ func (c *parquetCopier) plan(file segmentFile, skipsSmall bool) (records int64, 
 
 func (c *parquetCopier) copyGroups(file io.ReaderAt, groups []format.RowGroup) error {
 	for _, group := range groups {
-		group.FileOffset, group.Ordinal = c.offset, int16(min(len(c.footer.RowGroups), math.MaxInt16))
+		group.FileOffset, group.Ordinal = c.offset, int16(min(c.groupCount, math.MaxInt16))
 		for i := range group.Columns {
 			if err := c.copyChunk(file, &group.Columns[i]); err != nil {
 				return err
 			}
 		}
 
-		c.footer.RowGroups = append(c.footer.RowGroups, group)
+		encoded, err := thrift.Marshal(new(thrift.CompactProtocol), &group)
+		if err != nil {
+			return err
+		}
+
+		c.groups = append(c.groups, encoded...)
+		c.groupCount++
 		c.footer.NumRows += group.NumRows
 	}
 
@@ -156,11 +167,5 @@ func (c *parquetCopier) copyChunk(file io.ReaderAt, chunk *format.ColumnChunk) e
 }
 
 func (c *parquetCopier) finish() error {
-	encoded, err := thrift.Marshal(new(thrift.CompactProtocol), c.footer)
-	if err != nil {
-		return err
-	}
-
-	_, err = c.out.Write(append(binary.LittleEndian.AppendUint32(encoded, uint32(len(encoded))), parquetMagic...))
-	return err
+	return parquetwrite.WriteFooter(c.out, *c.footer, c.groups, c.groupCount)
 }

@@ -63,7 +63,7 @@ func (w *groupWriter) run(next job) error {
 
 	if next.isLast && w.output.rows > 0 {
 		if err := w.writeFooter(); err != nil {
-			return fmt.Errorf("encode the footer: %w", err)
+			return fmt.Errorf("write the footer: %w", err)
 		}
 	}
 
@@ -125,33 +125,39 @@ type footerStart struct {
 	NumRows int64                              `thrift:"3,required"`
 }
 
-// writeFooter serializes the metadata without row groups, and replaces the one byte of their empty list.
 func (w *groupWriter) writeFooter() error {
-	start, err := w.serialize(&footerStart{1, w.schema.elements, w.output.rows})
+	return WriteFooter(w.buffered, format.FileMetaData{
+		Version: 1, Schema: w.schema.elements, NumRows: w.output.rows, CreatedBy: createdBy,
+		ColumnOrders: slices.Repeat([]format.ColumnOrder{{Value: &format.TypeDefinedOrder{}}}, len(w.schema.leaves)),
+	}, w.output.groups, w.output.groupCount)
+}
+
+// WriteFooter ends a file whose row groups are already serialized. They replace the one byte of an empty list.
+func WriteFooter(out io.Writer, metadata format.FileMetaData, groups []byte, count int) error {
+	protocol := new(thrift.CompactProtocol)
+	start, err := thrift.Marshal(protocol, &footerStart{metadata.Version, metadata.Schema, metadata.NumRows})
 	if err != nil {
 		return err
 	}
 
-	listAt := len(start) // the header of the next field takes the place of the struct's end
-	footer, err := w.serialize(&format.FileMetaData{
-		Version: 1, Schema: w.schema.elements, NumRows: w.output.rows, RowGroups: []format.RowGroup{}, CreatedBy: createdBy,
-		ColumnOrders: slices.Repeat([]format.ColumnOrder{{Value: &format.TypeDefinedOrder{}}}, len(w.schema.leaves)),
-	})
+	metadata.RowGroups = []format.RowGroup{}
+	footer, err := thrift.Marshal(protocol, &metadata)
 	if err != nil {
 		return err
 	}
 
 	var list bytes.Buffer
-	if err := new(thrift.CompactProtocol).NewWriter(&list).WriteList(thrift.List{Size: int32(w.output.groupCount), Type: thrift.STRUCT}); err != nil {
+	if err := protocol.NewWriter(&list).WriteList(thrift.List{Size: int32(count), Type: thrift.STRUCT}); err != nil {
 		return err
 	}
 
-	offset := w.output.size
-	for _, part := range [][]byte{footer[:listAt], list.Bytes(), w.output.groups, footer[listAt+1:]} {
-		w.write(part)
+	listAt := len(start) // the header of the next field takes the place of the struct's end
+	length := binary.LittleEndian.AppendUint32(nil, uint32(len(footer)-1+list.Len()+len(groups)))
+	for _, part := range [][]byte{footer[:listAt], list.Bytes(), groups, footer[listAt+1:], length, []byte(magic)} {
+		if _, err := out.Write(part); err != nil {
+			return err
+		}
 	}
-
-	w.write(append(binary.LittleEndian.AppendUint32(nil, uint32(w.output.size-offset)), magic...))
 
 	return nil
 }
