@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files outboxes verify audit copy query sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide outboxes verify audit copy query sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -118,6 +118,10 @@ soak-restores:
 soak-copy:
 	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
 	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
+
+# Parquet of pandas, polars and DuckDB without flags: 200 columns of a million rows, 1,000 columns, and texts of 100 kB.
+soak-wide:
+	$(SOAK_TEST) -v -run TestOrdinarySizes ./test/system/formats/files
 
 # The peak memory of copy --query into Parquet, with one and with ten million rows.
 soak-query:
