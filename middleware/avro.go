@@ -99,6 +99,10 @@ type singleObjectCodec struct {
 	header      []byte // for Encode, may be empty
 }
 
+func (c singleObjectCodec) NoteBranches(to typed.Branches) { to.NoteFrom(c.Codec) }
+
+func (c singleObjectCodec) UseBranches(from typed.Branches) { from.Apply(c.Codec) }
+
 func (c singleObjectCodec) Decode(dst, data []byte) ([]byte, error) {
 	fingerprint, rest, hasHeader := avro.CutSingleObjectHeader(data)
 	if hasHeader && fingerprint == c.fingerprint {

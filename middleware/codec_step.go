@@ -3,6 +3,7 @@ package middleware
 import (
 	"context"
 	"fmt"
+	"log/slog"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/typed"
@@ -134,7 +135,7 @@ func (s fixedSchemaStage) Open(_ context.Context, claim connectors.Claim) (conne
 	typed.Tolerance{IsOn: true, Report: claim.Rounded}.Apply(codec)
 
 	return &codecStep{
-		name: s.name, converter: payloadConverter{codec, decodes},
+		name: s.name, converter: payloadConverter{codec, decodes, claim.Log},
 		stop: s.onError == route.OnErrorStop, skipsTombstones: decodes && !s.keepsTombstones,
 	}, nil
 }
@@ -146,21 +147,27 @@ func (fixedSchemaStage) Close() error { return nil }
 type payloadConverter struct {
 	codec   typed.Codec
 	decodes bool
+	log     *slog.Logger
 }
 
 func (payloadConverter) Begin() {}
 
 func (c payloadConverter) Convert(_ context.Context, dst []byte, b *message.Batch, i int) (_ []byte, err error) {
 	var result message.Row
+	branches := typed.Branches{Batch: b, Index: i, Log: c.log}
+
 	switch {
 	case isTombstone(b, i):
 	case c.decodes:
 		result.Table = c.codec.Table()
 		if dst, err = c.codec.Decode(dst, b.Payload(i)); err != nil && wire.LooksEncoded(b, i) {
 			err = fmt.Errorf("%w (%s)", err, wire.Hint)
+		} else if err == nil {
+			branches.NoteFrom(c.codec)
 		}
 	default:
 		if err = registry.CheckWholeRow(b.Row(i)); err == nil {
+			branches.Apply(c.codec)
 			dst, err = c.codec.Encode(dst, b.Payload(i), b.Row(i))
 		}
 	}

@@ -40,6 +40,8 @@ type typedDecoder struct {
 	folders folderFields
 	place   typed.Place // of the next record
 	failure error       // what follows the last batch; io.EOF at the end
+	// hasMetadata means that the arenas may have metadata between their lines.
+	hasMetadata bool
 }
 
 // watchedFile remembers a failed read, so that it isn't mistaken for a damaged file.
@@ -110,7 +112,10 @@ func (d *typedDecoder) readBatch(ctx context.Context, pool *message.Pool) (*mess
 	}
 
 	d.spill.CountWork(int64(len(batch.Arena)))
-	batch.MarkFramed()
+	if !d.hasMetadata {
+		batch.MarkFramed()
+	}
+
 	if d.cfg.SourceMetadata {
 		addSourceMetadata(batch, d.name)
 	}
@@ -139,6 +144,11 @@ func (d *typedDecoder) fillBatch(ctx context.Context, batch *message.Batch) erro
 			batch.Add(start, len(arena)-start, d.place.Record, next.Offset)
 			for _, column := range d.records.JSONNulls() {
 				batch.NoteJSONNull(column)
+			}
+
+			if d.cfg.Format == string(container.Avro) {
+				typed.Branches{Batch: batch, Index: batch.Len() - 1, Log: d.claim.Log}.NoteFrom(d.records)
+				d.hasMetadata = d.hasMetadata || batch.MetaLen(batch.Len()-1) > 0
 			}
 		}
 

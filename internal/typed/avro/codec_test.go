@@ -35,8 +35,14 @@ func logical(base, name string) string {
 	return fmt.Sprintf(`{"type":%q,"logicalType":%q}`, base, name)
 }
 
-func connect(base, name string) string {
+func connectNamed(base, name string) string {
 	return fmt.Sprintf(`{"type":%q,"connect.name":%q}`, base, name)
+}
+
+// connectDecimal is a decimal without a precision, as Confluent's AvroConverter describes it.
+func connectDecimal(scale int) string {
+	return fmt.Sprintf(`{"type":"bytes","logicalType":"decimal","precision":64,"scale":%d,`+
+		`"connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"%[1]d"}}`, scale)
 }
 
 func arrayOf(items string) string { return `{"type":"array","items":` + items + `}` }
@@ -81,13 +87,21 @@ var exactValues = []struct{ schema, json, data string }{
 	{logical("long", "date"), `5`, long(5)},
 	{`{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, `"30313233-3435-3637-3839-616263646566"`, "0123456789abcdef"},
 	{duration, `"1 year 2 mons 3 days 00:00:00.004"`, "\x0e\x00\x00\x00\x03\x00\x00\x00\x04\x00\x00\x00"},
-	{connect("long", "io.debezium.time.MicroTime"), `"-838:59:59"`, long(-3020399e6)},
-	{connect("long", "io.debezium.time.MicroTimestamp"), `"infinity"`, long(9223372036825200000)},
-	{connect("int", "io.debezium.time.Date"), `"1970-01-03"`, long(2)},
-	{connect("string", "io.debezium.time.ZonedTimestamp"), `"2024-01-31T12:00:00Z"`, "\x282024-01-31T12:00:00Z"},
-	{connect("string", "io.debezium.data.Json"), `{"a":1}`, "\x0e" + `{"a":1}`},
+	{connectNamed("long", "io.debezium.time.MicroTime"), `"-838:59:59"`, long(-3020399e6)},
+	{connectNamed("long", "io.debezium.time.MicroTimestamp"), `"infinity"`, long(9223372036825200000)},
+	{connectNamed("int", "io.debezium.time.Date"), `"1970-01-03"`, long(2)},
+	{connectNamed("string", "io.debezium.time.ZonedTimestamp"), `"2024-01-31T12:00:00Z"`, "\x282024-01-31T12:00:00Z"},
+	{connectNamed("string", "io.debezium.data.Json"), `{"a":1}`, "\x0e" + `{"a":1}`},
 	{`{"type":"bytes","connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"3"}}`, `"0.005"`, "\x02\x05"},
 	{`{"connect.name":"io.debezium.data.VariableScaleDecimal",` + recordOf("V", `scale "int"`, `value "bytes"`)[1:], `"0.10"`, "\x04\x02\x0a"},
+	{connectDecimal(127), `"0.` + strings.Repeat("0", 126) + `5"`, "\x02\x05"},
+	{connectDecimal(-2), `"-500"`, "\x02\xfb"},
+	{`{"type":"long","logicalType":"custom-decimal","precision":38,"scale":2}`, `"-1.50"`, long(-150)},
+	{logical("bytes", "decimal"), `"BQ=="`, "\x02\x05"},
+	{recordOf("", `1-é ["null","long"],"order":"IGNORE"`), `{"1-é":7}`, "\x02\x0e"},
+	{"// it's \"old\n" + recordOf("R", `a//b /* " */ "int"`), `{"a//b":7}`, "\x0e"},
+	{recordOf("R", `a "Color","aliases":["b"]`, "b "+color, "c "+color), `{"a":"BLUE","b":"RED","c":"RED"}`, "\x02\x00\x00"},
+	{recordOf("R", `a ["null","int"],"logicalType":"date"`, `b "array","items":"int"`), `{"a":"1970-01-01","b":[]}`, "\x02\x00\x00"},
 	{linkedList, `{"next":{"next":null}}`, "\x02\x00"},
 	{`{"type":"map","values":` + arrayOf(color) + `}`, `{"k":["BLUE","RED"]}`, "\x02\x02k\x04\x02\x00\x00\x00"},
 	{arrayOf(`"null"`), `[null,null]`, "\x04\x00"},

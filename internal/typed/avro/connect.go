@@ -86,7 +86,7 @@ func (s *Schema) NewEventCodec() (typed.Codec, error) {
 func describeForConnect(declared *node) *connectSchema {
 	n := declared.withoutNull()
 	described := &connectSchema{connectType: n.connect, Optional: declared.isNullable()}
-	if n.kind != n.base { // a logical type must never pass for its base type
+	if n.kind != n.base || n.column.HasUnit() { // a logical type must never pass for its base type
 		described.Name = cmp.Or(described.Name, n.column.Native)
 	}
 
@@ -107,7 +107,7 @@ func (p plainTypes) of(n *node) *node {
 
 	plain := new(*n)
 	p[n] = plain
-	plain.kind, plain.element = n.base, p.of(n.element)
+	plain.kind, plain.element, plain.notedBranches = n.base, p.of(n.element), nil
 	plain.fields, plain.branches = slices.Clone(n.fields), slices.Clone(n.branches)
 
 	for i := range plain.fields {

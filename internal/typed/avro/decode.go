@@ -24,14 +24,19 @@ type decoder struct {
 	// whose null is the JSON value.
 	field     int
 	jsonNulls []int
+	notes     *branchNotes // nil if nobody needs them
 }
 
 // decode appends at most maxBytes of JSON for the value at the start of data, and returns the value's size.
 func (d *decoder) decode(dst, data []byte, plan *node, maxBytes int) (_ []byte, size int, _ error) {
 	*d = decoder{
 		cursor: cursor{data: data}, maxBytes: maxBytes, maxLength: len(dst) + min(maxBytes, math.MaxInt-len(dst)),
-		offsets: d.offsets[:0], jsonNulls: d.jsonNulls[:0], field: -1,
+		offsets: d.offsets[:0], jsonNulls: d.jsonNulls[:0], field: -1, notes: d.notes,
 	}
+	if d.notes != nil {
+		d.notes.reset()
+	}
+
 	out := d.appendValue(dst, plan)
 	if d.hasFailed(len(out)) {
 		out = dst
@@ -62,7 +67,11 @@ func (d *decoder) appendValue(dst []byte, n *node) []byte {
 			return dst
 		}
 
-		n = n.branches[index]
+		if n.notedBranches != nil {
+			n = n.notedBranches[index]
+		} else {
+			n = n.branches[index]
+		}
 	}
 
 	switch n.kind {
@@ -93,12 +102,25 @@ func (d *decoder) appendValue(dst []byte, n *node) []byte {
 			return spell.UUID(dst, [uuidBytes]byte(id))
 		}
 	case kindDate, kindTime, kindTimestamp, kindInstant:
-		return appendTime(dst, n, d.readInteger(n.base))
+		units := d.readInteger(n.base)
+		if n.legacyZone != nil {
+			var err error
+			if units, err = n.fromLegacyCalendar(units); err != nil {
+				d.fail(err)
+			}
+		}
+
+		return appendTime(dst, n, units)
 	case kindDuration:
 		months, days, millis := int64(d.readUint32()), int64(d.readUint32()), int64(d.readUint32())
 		return spell.Interval(dst, months, days, millis/1e3, millis%1e3*1e6)
 	case kindJSON:
 		return d.appendJSON(dst, d.readBytes())
+	case kindNoted:
+		start := len(dst)
+		if dst = d.appendValue(dst, n.element); d.err == nil && d.notes != nil {
+			d.notes.add(n, dst[start:])
+		}
 	case kindPromoted:
 		return d.appendPromoted(dst, n)
 	case kindMismatch:
@@ -170,6 +192,10 @@ func (d *decoder) appendSymbol(dst []byte, n *node) []byte {
 }
 
 func (d *decoder) appendDecimal(dst []byte, n *node) []byte {
+	if n.base == kindLong {
+		return spell.Decimal(dst, d.readLong(), n.column.Scale)
+	}
+
 	scale := int64(n.column.Scale)
 	if n.kind == kindVariableDecimal {
 		scale = d.readLong()
@@ -198,13 +224,11 @@ func (n *node) hasInfinity() bool { return n.kind != kindTime && (n.isDebezium |
 func appendTime(dst []byte, n *node, units int64) []byte {
 	seconds, nanos := units/n.perSecond, units%n.perSecond*(1e9/n.perSecond)
 
-	switch negative, positive := n.infinities(); {
+	switch infinity := n.infinityOf(units); {
 	case n.kind == kindTime:
 		return spell.Time(dst, seconds, nanos)
-	case units == positive && n.hasInfinity():
-		return append(dst, `"infinity"`...)
-	case units == negative && n.hasInfinity():
-		return append(dst, `"-infinity"`...)
+	case infinity != "":
+		return append(append(append(dst, '"'), infinity...), '"')
 	case n.kind == kindDate:
 		return spell.Date(dst, units)
 	case n.kind == kindTimestamp:
@@ -258,7 +282,13 @@ func (d *decoder) appendFields(dst []byte, record *node) []byte {
 	for i := range record.fields {
 		f := &record.fields[i]
 		d.field = i
-		if dst = d.appendValue(append(dst, f.prefix...), f.node); d.hasFailed(len(dst)) {
+		if dst = append(dst, f.prefix...); d.notes == nil {
+			dst = d.appendValue(dst, f.node)
+		} else {
+			dst = d.appendNotedField(dst, f.node, f.name)
+		}
+
+		if d.hasFailed(len(dst)) {
 			d.err = fields.InField(f.name, d.err)
 			break
 		}
@@ -287,7 +317,13 @@ func (d *decoder) appendReaderFields(dst []byte, record *node) []byte {
 			d.data, d.at = data, d.offsets[first+f.writerIndex]
 		}
 
-		if dst = d.appendValue(append(dst, f.prefix...), f.plan); d.hasFailed(len(dst)) {
+		if dst = append(dst, f.prefix...); d.notes == nil {
+			dst = d.appendValue(dst, f.plan)
+		} else {
+			dst = d.appendNotedField(dst, f.plan, f.name)
+		}
+
+		if d.hasFailed(len(dst)) {
 			d.err = fields.InField(f.name, d.err)
 			return dst
 		}
@@ -315,7 +351,7 @@ func (d *decoder) appendItems(dst []byte, array *node) []byte {
 				dst = append(dst, ',')
 			}
 
-			if dst = d.appendValue(dst, array.element); d.hasFailed(len(dst)) {
+			if dst = d.appendItem(dst, array.element, index, nil); d.hasFailed(len(dst)) {
 				d.err = fields.InElement(index, d.err)
 				return dst
 			}
@@ -340,7 +376,7 @@ func (d *decoder) appendEntries(dst []byte, n *node) []byte {
 				return dst
 			}
 
-			if dst = d.appendValue(dst, n.element); d.hasFailed(len(dst)) {
+			if dst = d.appendItem(dst, n.element, 0, key); d.hasFailed(len(dst)) {
 				d.err = fields.InField(string(key), d.err)
 				return dst
 			}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // defaultEncoder encodes the defaults of a schema. A field with an invalid default has none.
@@ -65,11 +66,6 @@ func (e *defaultEncoder) appendValue(dst []byte, n *node, value any) (_ []byte, 
 	case []any:
 		return e.appendArray(dst, n, value)
 	case map[string]any:
-		if member, ok := value[hiddenDefault]; ok {
-			value["default"] = member
-			delete(value, hiddenDefault)
-		}
-
 		if n.base == kindRecord {
 			return e.appendRecord(dst, n, value)
 		}
@@ -83,6 +79,10 @@ func (e *defaultEncoder) appendValue(dst []byte, n *node, value any) (_ []byte, 
 func appendDefaultNumber(dst []byte, n *node, text string) (_ []byte, ok bool) {
 	switch n.base {
 	case kindInt, kindLong:
+		if number, err := strconv.ParseFloat(text, 64); err == nil && strings.ContainsAny(text, ".eE") && math.Abs(number) < 1<<53 {
+			text = strconv.FormatFloat(number, 'f', -1, 64) // such as 0.0 or 1e3
+		}
+
 		number, err := strconv.ParseInt(text, 10, baseColumns[n.base].Size)
 		return binary.AppendVarint(dst, number), err == nil
 	case kindFloat, kindDouble:

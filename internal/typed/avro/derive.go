@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
@@ -189,6 +190,12 @@ func scalarType(column *message.Column) any {
 }
 
 func integerType(column *message.Column) any {
+	for _, name := range [...]string{connect.TimePrefix + "MicroDuration", connect.TimePrefix + "NanoDuration"} {
+		if column.Unit == unitOf(name) && column.Size == 64 && !column.Unsigned {
+			return object{"type": "long", "connect.name": name}
+		}
+	}
+
 	bits := cmp.Or(column.Size, 64)
 	if column.Unsigned {
 		bits++
@@ -229,5 +236,5 @@ func timeType(column *message.Column) object {
 		return object{"type": "long", "logicalType": "time-micros"}
 	}
 
-	return object{"type": "long", "connect.name": debeziumTime + "NanoTime"} // Avro has no time-nanos
+	return object{"type": "long", "connect.name": connect.TimePrefix + "NanoTime"} // Avro has no time-nanos
 }

@@ -1,11 +1,15 @@
 package avro
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
+	"slices"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
@@ -28,6 +32,12 @@ type encoder struct {
 	trialBytes int // how many bytes of JSON may still be tried in vain
 	decoder    decoder
 	scratch    []byte
+
+	// These keep the branches that a decoder has noted. place is only tracked while there are notes.
+	notes      map[uint64][]byte
+	place      valuePlace
+	tableName  []byte
+	lostBranch error
 }
 
 func (e *encoder) encode(dst, payload []byte, root *node, row message.Row) ([]byte, error) {
@@ -37,8 +47,9 @@ func (e *encoder) encode(dst, payload []byte, root *node, row message.Row) ([]by
 	}
 
 	e.maxLength, e.trialBytes = len(dst)+maxMessageBytes, minTrialBytes+maxTrials*len(payload)
+	e.place, e.lostBranch = valuePlace{}, nil
 	out, err := e.appendValue(dst, root, value)
-	e.reader.Rounded().End(err)
+	e.reader.Rounded().End(cmp.Or(err, e.lostBranch))
 
 	switch {
 	case e.trialBytes < 0:
@@ -47,6 +58,8 @@ func (e *encoder) encode(dst, payload []byte, root *node, row message.Row) ([]by
 		return dst, errTooLarge
 	case err != nil:
 		return dst, fields.InPayload(err)
+	case e.lostBranch != nil:
+		return dst, e.lostBranch
 	}
 
 	return out, nil
@@ -69,6 +82,15 @@ func (e *encoder) appendValue(dst []byte, n *node, value fields.Value) ([]byte, 
 	return e.appendScalar(dst, n, value)
 }
 
+func (e *encoder) appendAt(dst []byte, n *node, value fields.Value, place valuePlace) ([]byte, error) {
+	outer := e.place
+	e.place = place
+	dst, err := e.appendValue(dst, n, value)
+	e.place = outer
+
+	return dst, err
+}
+
 func (e *encoder) appendRecord(dst []byte, record *node, object fields.Value) ([]byte, error) {
 	values, err := e.reader.Match(object, record.column.Native, record.indexes, len(record.fields))
 	if err != nil {
@@ -82,6 +104,8 @@ func (e *encoder) appendRecord(dst []byte, record *node, object fields.Value) ([
 		switch {
 		case len(dst) > e.maxLength:
 			err = errTooLarge
+		case value.JSON != nil && len(e.notes) > 0:
+			dst, err = e.appendAt(dst, f.node, value, e.place.inField(f.name))
 		case value.JSON != nil:
 			dst, err = e.appendValue(dst, f.node, value)
 		case e.fidelity == sameText:
@@ -120,11 +144,13 @@ func (e *encoder) appendCollection(dst []byte, n *node, value fields.Value) (_ [
 			return nil, errTooLarge
 		}
 
+		place := e.place.inItem(count, nil)
 		if n.kind == kindMap {
-			dst = appendBytes(dst, e.reader.Unescape(items.Name))
+			key := e.reader.Unescape(items.Name)
+			dst, place = appendBytes(dst, key), e.place.inItem(0, key)
 		}
 
-		switch dst, err = e.appendValue(dst, n.element, value.Part(items.Value)); {
+		switch dst, err = e.appendAt(dst, n.element, value.Part(items.Value), place); {
 		case err == nil:
 		case e.reader.IsQuiet:
 			return nil, fields.ErrRefused
@@ -154,9 +180,23 @@ func (e *encoder) appendScalar(dst []byte, n *node, value fields.Value) ([]byte,
 	case message.TypeInterval:
 		return e.appendDuration(dst, n, value)
 	case message.TypeDate, message.TypeTime, message.TypeTimestamp, message.TypeInstant:
-		return e.appendTime(dst, n, value)
+		out, err := e.appendTime(dst, n, value)
+		if err == nil && n.legacyZone != nil {
+			units, _ := binary.Varint(out[len(dst):])
+			if read, err := n.fromLegacyCalendar(units); err != nil || read != units {
+				return nil, errLegacyCalendar
+			}
+		}
+
+		return out, err
+	case message.TypeInt:
+		if n.column.Unit.Type == message.TypeInterval {
+			if out := appendCountedInterval(dst, n, value); out != nil {
+				return out, nil
+			}
+		}
 	case message.TypeDecimal:
-		if n.column.Size == 0 {
+		if n.column.Size == 0 || n.base == kindLong {
 			return e.appendUnboundedDecimal(dst, n, value)
 		}
 	}
@@ -170,7 +210,12 @@ func (e *encoder) appendScalar(dst []byte, n *node, value fields.Value) ([]byte,
 		return nil, e.reader.Unfit(value, n.column.Native)
 	}
 
-	return appendConverted(dst, n, converted), nil
+	dst = appendConverted(dst, n, converted)
+	if n.kind == kindBytes && n.column.Native == convert.LittleEndianBits && value.From != nil && value.From.Type == message.TypeBits {
+		slices.Reverse(dst[len(dst)-len(converted.Bytes):])
+	}
+
+	return dst, nil
 }
 
 // appendConverted appends a value that fits the column of n.
@@ -209,10 +254,14 @@ func (e *encoder) appendSymbol(dst []byte, enum *node, value fields.Value) ([]by
 func (e *encoder) appendUnboundedDecimal(dst []byte, n *node, value fields.Value) ([]byte, error) {
 	scale := fields.AnyScale
 	if n.kind == kindDecimal {
-		scale = n.column.Scale
+		scale = max(n.column.Scale, 0)
 	}
 
 	unscaled, scale, err := e.reader.Decimal(value, scale)
+	if err == nil && (n.column.Scale < 0 || n.base == kindLong) {
+		return e.appendRareDecimal(dst, n, value, unscaled)
+	}
+
 	switch n.kind {
 	case kindBigDecimal:
 		dst, start := openBlock(dst)
@@ -224,8 +273,26 @@ func (e *encoder) appendUnboundedDecimal(dst []byte, n *node, value fields.Value
 	return appendBytes(dst, unscaled), err
 }
 
+// appendRareDecimal appends a decimal that is stored in a long, or has a negative scale.
+func (e *encoder) appendRareDecimal(dst []byte, n *node, value fields.Value, unscaled []byte) ([]byte, error) {
+	number, modulus := new(big.Int).SetBytes(unscaled), new(big.Int).Lsh(big.NewInt(1), 8*uint(len(unscaled)))
+	if unscaled[0] >= 0x80 {
+		number.Sub(number, modulus)
+	}
+
+	power := func(digits int) *big.Int { return new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(digits)), nil) }
+	switch _, rest := number.QuoRem(number, power(max(-n.column.Scale, 0)), new(big.Int)); {
+	case rest.Sign() != 0, n.base == kindLong && (!number.IsInt64() || number.CmpAbs(power(n.column.Size)) >= 0):
+		return nil, e.reader.Unfit(value, n.column.Native)
+	case n.base == kindLong:
+		return binary.AppendVarint(dst, number.Int64()), nil
+	}
+
+	return appendConverted(dst, n, scalar.Value{Bytes: number.Mod(number, modulus).FillBytes(unscaled)}), nil
+}
+
 func (e *encoder) appendDuration(dst []byte, n *node, value fields.Value) ([]byte, error) {
-	span, ok := fields.ParseInterval(value.JSON)
+	span, ok := e.reader.Interval(value)
 	millis, isExact := clockUnits(span, n.perSecond)
 
 	for _, part := range [...]int64{span.Months, span.Days, millis} {
@@ -246,14 +313,14 @@ func clockUnits(span fields.Interval, perSecond int64) (units int64, isExact boo
 
 func (e *encoder) appendTime(dst []byte, n *node, value fields.Value) ([]byte, error) {
 	// As in Avro's own JSON encoding, a number counts the units of the type.
-	if n.base != kindString && jsonKindOf(value.JSON) == jsonNumber {
+	if n.base != kindString && jsonKindOf(value.JSON) == jsonNumber && !value.From.HasUnit() {
 		converted, err := e.reader.Scalar(value, &baseColumns[n.base])
 		return binary.AppendVarint(dst, converted.Int), err
 	}
 
 	// Debezium's times include those of MySQL, which can be negative or longer than a day.
 	if n.kind == kindTime && n.isDebezium {
-		span, ok := fields.ParseInterval(value.JSON)
+		span, ok := e.reader.Interval(value)
 		units, isExact := clockUnits(span, n.perSecond)
 		if ok && isExact && span.Months|span.Days == 0 && (n.base == kindLong || units == int64(int32(units))) {
 			return binary.AppendVarint(dst, units), nil

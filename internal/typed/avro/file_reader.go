@@ -65,7 +65,7 @@ func OpenFile(file io.ReaderAt, size int64, at typed.Place, options Options) (_ 
 	}
 
 	r.decompressor.spill = options.Spill
-	r.table, r.block.end = schema.table, r.header.Size
+	r.table, r.block.end, r.decoder = schema.table, r.header.Size, schema.newDecoder()
 	if err := r.seek(at); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("resume after record %d of the Avro file: %w", at.Record, err)

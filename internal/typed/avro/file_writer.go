@@ -124,6 +124,7 @@ func (e *schemaEncoder) AddFile(w io.Writer) int {
 
 func (e *schemaEncoder) Append(file int, batch *message.Batch, i, j int) (n int, err error) {
 	for ; i+n < j; n++ {
+		e.encoder.readNotes(e.header.Schema, typed.Branches{Batch: batch, Index: i + n})
 		if e.record, err = e.encoder.encode(e.record[:0], batch.Payload(i+n), e.header.Schema.root, batch.Row(i+n)); err != nil {
 			return n, &typed.RecordError{Err: err}
 		}

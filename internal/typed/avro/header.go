@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 )
 
 // Magic begins each container file.
@@ -60,7 +62,8 @@ func parseHeader(data []byte, maxMemory int64) (*Header, error) {
 	in := cursor{data: data}
 	in.readFixed(int64(len(Magic)))
 
-	var text, compression []byte
+	var text, compression, zoneName []byte
+	isLegacy := false
 	for count := in.readBlockCount(false); count > 0; count = in.readBlockCount(false) {
 		for range count {
 			switch key, value := in.readBytes(), in.readBytes(); string(key) {
@@ -68,6 +71,10 @@ func parseHeader(data []byte, maxMemory int64) (*Header, error) {
 				text = value
 			case codecKey:
 				compression = value
+			case sparkcalendar.ZoneKey:
+				zoneName = value
+			default:
+				isLegacy = isLegacy || sparkcalendar.MarksLegacy(string(key), string(value))
 			}
 		}
 	}
@@ -81,6 +88,15 @@ func parseHeader(data []byte, maxMemory int64) (*Header, error) {
 	schema, err := parseWithin(maxMemory, string(text), nil)
 	if err != nil {
 		return nil, err
+	}
+
+	if isLegacy {
+		zone := sparkcalendar.LoadZone(string(zoneName))
+		for _, n := range schema.numbers {
+			if n.kind == kindDate || n.kind == kindInstant {
+				n.legacyZone = &zone
+			}
+		}
 	}
 
 	return &Header{Schema: schema, Compression: cmp.Or(string(compression), codecNull), Sync: [syncBytes]byte(sync), Size: int64(in.at)}, nil

@@ -26,7 +26,7 @@ type resolver struct {
 // resolve returns a plan that decodes the writer's data as the reader's type. As in the specification, a
 // branch or a symbol that the reader lacks refuses only the values that use it.
 func resolve(writer, reader *Schema) (*node, error) {
-	if writer.text == reader.text {
+	if writer == reader || writer.text == reader.text && !writer.hasReferences && !reader.hasReferences {
 		return reader.root, nil
 	}
 
@@ -59,6 +59,19 @@ func (r *resolver) resolveType(writer, reader *node) (plan *node, err error) {
 		return nil, fmt.Errorf("%s can't be read as %s", writer.column.Native, reader.column.Native)
 	}
 
+	if plan, err = r.resolveMatch(writer, match); err != nil || reader.notedBranches == nil {
+		return plan, err
+	}
+
+	if noted := *reader.notedBranches[slices.Index(reader.branches, match)]; noted.kind == kindNoted {
+		noted.element, noted.isEmpty = plan, plan.isEmpty
+		return &noted, nil
+	}
+
+	return plan, nil
+}
+
+func (r *resolver) resolveMatch(writer, match *node) (plan *node, err error) {
 	switch {
 	case writer.kind == kindRecord:
 		return r.resolveRecord(writer, match)
@@ -136,7 +149,7 @@ func matchesBase(writer, reader *node) bool {
 	_, writerName := splitName(writer.name)
 	isWriter := func(full string) bool {
 		_, name := splitName(full)
-		return name == writerName
+		return name == writerName || writerName == "" // as in Java
 	}
 
 	return writer.base == reader.base && writer.size == reader.size && (isWriter(reader.name) || slices.ContainsFunc(reader.aliases, isWriter))
@@ -148,6 +161,8 @@ func keepsMeaning(writer, reader *node) bool {
 	switch {
 	case writer.base == kindRecord:
 		return writer.kind == reader.kind
+	case writer.column.HasUnit() && reader.column.HasUnit():
+		return writer.column.Unit == reader.column.Unit
 	case writer.kind == writer.base || reader.kind == reader.base:
 		return true
 	case writer.kind == kindDecimal && reader.kind == kindDecimal:
@@ -163,8 +178,8 @@ func resolveEnum(writer, reader *node) *node {
 
 	for i, symbol := range writer.column.Labels {
 		index, ok := reader.indexes[symbol]
-		if !ok {
-			index, ok = reader.indexes[reader.defaultSymbol]
+		if !ok && reader.defaultSymbol != nil {
+			index, ok = reader.indexes[*reader.defaultSymbol]
 		}
 
 		if ok {

@@ -3,11 +3,12 @@ package avro
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-
-	library "github.com/twmb/avro"
+	"sync"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
@@ -33,12 +34,12 @@ type Schema struct {
 	root        *node
 	text        string
 	table       *message.Table
-	fingerprint uint64
+	fingerprint func() uint64
+	// hasChoices means that a union has several branches besides null.
+	hasChoices    bool
+	hasReferences bool
+	numbers       []*node // all ints and longs
 }
-
-// Registries and old files are full of invalid defaults, such as null for a string. The library refuses
-// those schemas, although their data is fine. So it sees defaults under another key, and we check them.
-const hiddenDefault = "mqb.hidden.default"
 
 // schemaBudget counts a schema together with its references.
 type schemaBudget struct {
@@ -52,12 +53,13 @@ func (b *schemaBudget) memory() int64 {
 	return 32*int64(b.bytes) + 400*int64(b.commas) + int64(b.values)*int64(2000+12*b.longestName)
 }
 
-// prepare hides the defaults. It also limits names, since each type gets a copy of its namespace.
-func (b *schemaBudget) prepare(text []byte) (string, error) {
-	if b.bytes += len(text); b.bytes > maxSchemaBytes {
+// prepare returns a schema as strict JSON. It also limits names, since each type gets a copy of its namespace.
+func (b *schemaBudget) prepare(source string) (string, error) {
+	if b.bytes += len(source); b.bytes > maxSchemaBytes {
 		return "", fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
 	}
 
+	text := WithoutComments(strings.ToValidUTF8(strings.TrimPrefix(source, "\ufeff"), "\ufffd"))
 	if at, problem := jsontext.Check(text); problem != jsontext.OK {
 		return "", fmt.Errorf("it is not JSON: %s at byte %d", problem, at)
 	}
@@ -66,22 +68,20 @@ func (b *schemaBudget) prepare(text []byte) (string, error) {
 	b.commas += bytes.Count(text, []byte(","))
 
 	var key []byte
-	out := make([]byte, 0, len(text))
+	compact := jsontext.AppendCompact(nil, text)
 	for start := bytes.IndexByte(text, '"'); start >= 0; start = bytes.IndexByte(text, '"') {
 		end, _ := jsontext.SkipString(text, start)
 		quoted := text[start:end]
 
 		if bytes.HasPrefix(text[jsontext.SkipSpace(text, end):], []byte(":")) {
-			if key, _, _ = jsontext.AppendContent(key[:0], quoted, 0); string(key) == "default" {
-				quoted = []byte(quote(hiddenDefault))
-			}
+			key, _, _ = jsontext.AppendContent(key[:0], quoted, 0)
 		} else if b.values++; string(key) == "name" || string(key) == "namespace" {
 			if b.longestName = max(b.longestName, len(quoted)-len(`""`)); b.longestName > maxNameBytes {
 				return "", fmt.Errorf(`the name %.40s…" is longer than %d bytes`, quoted, maxNameBytes)
 			}
 		}
 
-		out, text = append(append(out, text[:start]...), quoted...), text[end:]
+		text = text[end:]
 	}
 
 	if b.values > maxSchemaValues {
@@ -95,7 +95,36 @@ func (b *schemaBudget) prepare(text []byte) (string, error) {
 		return "", fmt.Errorf("%w: about %d MiB", ErrMemoryLimit, memory>>20)
 	}
 
-	return string(append(out, text...)), nil
+	return string(compact), nil
+}
+
+// WithoutComments replaces the comments that Java allows in a schema by spaces.
+func WithoutComments(source string) []byte {
+	text, isQuoted := []byte(source), false
+	for i := 0; i < len(text); i++ {
+		length := 0
+		switch rest := source[i:]; {
+		case text[i] == '"':
+			isQuoted = !isQuoted
+		case text[i] == '\\':
+			i++
+		case isQuoted || text[i] != '/':
+		case strings.HasPrefix(rest, "//"):
+			if length = strings.IndexAny(rest, "\r\n"); length < 0 {
+				length = len(rest)
+			}
+		case strings.HasPrefix(rest, "/*") && strings.Contains(rest[2:], "*/"):
+			length = strings.Index(rest[2:], "*/") + len("/**/")
+		default:
+			return text // it isn't JSON
+		}
+
+		for j := range length {
+			text[i+j] = ' '
+		}
+	}
+
+	return text
 }
 
 // Parse compiles a schema. The references define the named types that it uses, dependencies first.
@@ -104,19 +133,20 @@ func Parse(text string, references ...string) (*Schema, error) {
 }
 
 func parseWithin(maxMemory int64, text string, references []string) (*Schema, error) {
-	parsePrepared := library.Parse
-	if len(references) > 0 { // the cache copies a type once for each record around it
-		parsePrepared = new(library.SchemaCache).Parse
-	}
-
-	budget := schemaBudget{maxMemory: maxMemory}
-	parse := func(text string) (*library.Schema, error) {
-		prepared, err := budget.prepare([]byte(text))
-		if err != nil {
-			return nil, err
+	budget, c := schemaBudget{maxMemory: maxMemory}, newCompiler()
+	parse := func(source string) (root *node, text string, err error) {
+		if text, err = budget.prepare(source); err != nil {
+			return nil, "", err
 		}
 
-		return parsePrepared(prepared, library.WithLaxNames(nil))
+		var definition any
+		in := json.NewDecoder(strings.NewReader(text))
+		in.UseNumber()
+		if err = in.Decode(&definition); err == nil {
+			root, err = c.compileType(definition, "")
+		}
+
+		return root, text, err
 	}
 
 	isParsed := map[string]bool{}
@@ -126,37 +156,39 @@ func parseWithin(maxMemory int64, text string, references []string) (*Schema, er
 		}
 
 		isParsed[reference] = true
-		if _, err := parse(reference); err != nil {
+		if _, _, err := parse(reference); err != nil {
 			return nil, fmt.Errorf("invalid Avro schema: reference %d: %w", i+1, err)
 		}
 	}
 
-	text = strings.TrimPrefix(text, "\ufeff")
-	parsed, err := parse(text)
+	root, text, err := parse(text)
+	if err == nil {
+		err = c.finish()
+	}
+
 	if errors.Is(err, ErrMemoryLimit) {
 		return nil, fmt.Errorf("the Avro schema: %w", err)
 	} else if err != nil {
 		return nil, fmt.Errorf("invalid Avro schema: %w", err)
 	}
 
-	root, err := compile(parsed.Root())
-	if err != nil {
-		return nil, fmt.Errorf("invalid Avro schema: %w", err)
-	}
-
-	if len(references) > 0 {
-		text = strings.ReplaceAll(parsed.String(), `"`+hiddenDefault+`"`, `"default"`)
-	}
-
 	return &Schema{
-		root:        root,
-		text:        string(jsontext.AppendCompact(nil, []byte(text))),
-		table:       tableOf(root),
-		fingerprint: binary.BigEndian.Uint64(parsed.Fingerprint(library.NewRabin())),
+		root: root, numbers: c.numbers, text: text, table: tableOf(root), hasReferences: len(references) > 0,
+		fingerprint: sync.OnceValue(func() uint64 { return fingerprintOf(root) }),
+		hasChoices:  slices.ContainsFunc(c.unions, func(union *node) bool { return len(union.candidates) > 1 }),
 	}, nil
 }
 
-// String returns the schema as compact JSON, with the definitions of all its references.
+// newDecoder returns a decoder for plans that end in this schema.
+func (s *Schema) newDecoder() decoder {
+	if s.hasChoices {
+		return decoder{notes: &branchNotes{}}
+	}
+
+	return decoder{}
+}
+
+// String returns the schema as compact JSON, without its references.
 func (s *Schema) String() string { return s.text }
 
 // Name returns the full name of a named type, or "".
@@ -168,14 +200,11 @@ func (s *Schema) Table() *message.Table { return s.table }
 // IsBytes reports whether the whole schema is the type bytes.
 func (s *Schema) IsBytes() bool { return s.root.base == kindBytes }
 
-// Fingerprint returns the CRC-64-AVRO of the canonical form, which ignores logical types and defaults.
-func (s *Schema) Fingerprint() uint64 { return s.fingerprint }
-
 const singleObjectMarker = "\xc3\x01"
 
 // AppendSingleObjectHeader appends the bytes that precede a message in the single-object encoding.
 func (s *Schema) AppendSingleObjectHeader(dst []byte) []byte {
-	return binary.LittleEndian.AppendUint64(append(dst, singleObjectMarker...), s.fingerprint)
+	return binary.LittleEndian.AppendUint64(append(dst, singleObjectMarker...), s.fingerprint())
 }
 
 // CutSingleObjectHeader splits data in the single-object encoding. A plain message can begin with the same
@@ -197,7 +226,9 @@ type messageCodec struct {
 }
 
 // NewCodec returns a codec for messages without a header.
-func (s *Schema) NewCodec() typed.Codec { return &messageCodec{schema: s, plan: s.root} }
+func (s *Schema) NewCodec() typed.Codec {
+	return &messageCodec{schema: s, plan: s.root, decoder: s.newDecoder()}
+}
 
 // NewResolvingCodec returns the reader's codec, except that it decodes messages of the writer's schema.
 func NewResolvingCodec(writer, reader *Schema) (typed.Codec, error) {
@@ -206,7 +237,7 @@ func NewResolvingCodec(writer, reader *Schema) (typed.Codec, error) {
 		return nil, err
 	}
 
-	return &messageCodec{schema: reader, plan: plan}, nil
+	return &messageCodec{schema: reader, plan: plan, decoder: reader.newDecoder()}, nil
 }
 
 func (c *messageCodec) Table() *message.Table { return c.schema.table }

@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
-	library "github.com/twmb/avro"
-
+	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/message"
 )
@@ -38,10 +37,6 @@ type logicalType struct {
 }
 
 const (
-	connectData  = "org.apache.kafka.connect.data."
-	debeziumData = "io.debezium.data."
-	debeziumTime = "io.debezium.time."
-
 	uuidBytes     = 16
 	durationBytes = 12
 )
@@ -63,37 +58,53 @@ var logicalTypes = map[annotation]logicalType{
 	{"local-timestamp-nanos", kindLong}:  {kindTimestamp, message.TypeTimestamp, 9},
 	{"duration", kindFixed}:              {kindDuration, message.TypeInterval, 3},
 	{"JSON", kindString}:                 {kindJSON, message.TypeJSON, 0},
+	{"custom-decimal", kindLong}:         {kindDecimal, message.TypeDecimal, 0}, // of Spark
+}
 
-	{connectData + "Decimal", kindBytes}:  {kindDecimal, message.TypeDecimal, 0},
-	{connectData + "Date", kindInt}:       {kindDate, message.TypeDate, 0},
-	{connectData + "Time", kindInt}:       {kindTime, message.TypeTime, 3},
-	{connectData + "Timestamp", kindLong}: {kindInstant, message.TypeInstant, 3},
+// connectKinds has the meanings of Kafka Connect's types that are converted. The others keep their base type.
+var connectKinds = map[message.Type]kind{
+	message.TypeDecimal: kindDecimal, message.TypeUUID: kindString, message.TypeJSON: kindJSON,
+	message.TypeDate: kindDate, message.TypeTime: kindTime, message.TypeTimestamp: kindTimestamp, message.TypeInstant: kindInstant,
+}
 
-	{debeziumData + "VariableScaleDecimal", kindRecord}: {kindVariableDecimal, message.TypeDecimal, 0},
-	{debeziumData + "Uuid", kindString}:                 {kindString, message.TypeUUID, 0},
-	{debeziumData + "Json", kindString}:                 {kindJSON, message.TypeJSON, 0},
-	{debeziumTime + "Date", kindInt}:                    {kindDate, message.TypeDate, 0},
-	{debeziumTime + "Time", kindInt}:                    {kindTime, message.TypeTime, 3},
-	{debeziumTime + "MicroTime", kindLong}:              {kindTime, message.TypeTime, 6},
-	{debeziumTime + "NanoTime", kindLong}:               {kindTime, message.TypeTime, 9},
-	{debeziumTime + "Timestamp", kindLong}:              {kindTimestamp, message.TypeTimestamp, 3},
-	{debeziumTime + "MicroTimestamp", kindLong}:         {kindTimestamp, message.TypeTimestamp, 6},
-	{debeziumTime + "NanoTimestamp", kindLong}:          {kindTimestamp, message.TypeTimestamp, 9},
-	{debeziumTime + "ZonedTimestamp", kindString}:       {kindString, message.TypeInstant, 6},
+func findLogicalType(name string, base kind) (logical logicalType, ok bool) {
+	typ, isKnown := connect.Lookup(name)
+	if !isKnown || typ.Base != connectBases[base] || base == kindNull || base == kindEnum || base == kindFixed {
+		logical, ok = logicalTypes[annotation{name, base}]
+		return logical, ok
+	}
+
+	converted, ok := connectKinds[typ.Column.Type]
+	switch typ.Kind {
+	case connect.KindVariableDecimal:
+		converted = kindVariableDecimal
+	case connect.KindInstant:
+		converted = kindString
+	}
+
+	return logicalType{converted, typ.Column.Type, typ.Column.Scale}, ok && typ.Kind != connect.KindLocal
 }
 
 var connectSizes = map[string]int{"int8": 8, "int16": 16}
 
-// applyLogicalType ignores annotations that are unknown or misplaced, as the specification demands.
-func (n *node) applyLogicalType(source *library.SchemaNode) error {
+// applyLogicalType keeps the base type if annotations are unknown or invalid, as the specification demands.
+// A number then still has its unit.
+func (n *node) applyLogicalType(source object) error {
 	if size, ok := connectSizes[n.connect.Type]; ok && n.base == kindInt {
 		n.column.Size = size
 	}
 
-	sqlType, _ := source.Props["sqlType"].(string)
+	if n.connect.Name == connect.NameBits && n.base == kindBytes {
+		n.column.Native = convert.LittleEndianBits
+	}
 
-	for _, name := range []string{source.LogicalType, n.connect.Name, sqlType} {
-		logical, ok := logicalTypes[annotation{name, n.base}]
+	for _, key := range [...]string{"logicalType", "connect.name", "sqlType", "spark.sql.catalyst.type"} {
+		name := textOf(source[key])
+		if unit := unitOf(name); unit != (message.Unit{}) && kindInt <= n.base && n.base <= kindDouble && key != "sqlType" {
+			n.column.Unit, n.column.Native = unit, name
+		}
+
+		logical, ok := findLogicalType(name, n.base)
 		if !ok || !n.hasShapeOf(logical.kind) {
 			continue
 		}
@@ -105,13 +116,13 @@ func (n *node) applyLogicalType(source *library.SchemaNode) error {
 			}
 
 			column.Native = fmt.Sprintf("decimal(%d,%d)", column.Size, column.Scale)
-			if max(column.Size, column.Scale) > fields.MaxDecimalDigits || n.size > fields.MaxDecimalBytes {
+			if max(column.Size, column.Scale, -column.Scale) > fields.MaxDecimalDigits || n.size > fields.MaxDecimalBytes {
 				return fmt.Errorf("%s has room for more than %d digits", column.Native, fields.MaxDecimalDigits)
 			}
 		}
 
 		n.kind, n.column, n.perSecond = logical.kind, column, int64(math.Pow10(logical.scale))
-		n.isDebezium = strings.HasPrefix(name, debeziumTime)
+		n.isDebezium = strings.HasPrefix(name, connect.TimePrefix)
 
 		break
 	}
@@ -133,33 +144,52 @@ func (n *node) hasShapeOf(logical kind) bool {
 }
 
 // decimalDigits returns the precision 0 if Kafka Connect doesn't know it.
-func (n *node) decimalDigits(name string, source *library.SchemaNode) (precision, scale int, ok bool) {
-	if name == "decimal" {
-		return source.Precision, source.Scale, source.OkLogicalType()
+func (n *node) decimalDigits(name string, source object) (precision, scale int, ok bool) {
+	if name != connect.NameDecimal {
+		precision, _ = integerOf(source["precision"])
+		scale, ok = integerOf(source["scale"])
+		hasRoom := n.base == kindBytes || n.base == kindLong && precision <= 38 || float64(precision) <= (8*float64(n.size)-1)*math.Log10(2)
+
+		return precision, scale, (ok || source["scale"] == nil) && 0 <= scale && max(scale, 1) <= precision && hasRoom
 	}
 
-	parameters := n.connect.Parameters
-	precision, _ = strconv.Atoi(fmt.Sprint(parameters["connect.decimal.precision"]))
-	scale, err := strconv.Atoi(fmt.Sprint(parameters["scale"]))
-	if precision < scale {
+	precision, _ = integerOf(n.connect.Parameters[connect.ParameterPrecision])
+	if scale, ok = integerOf(n.connect.Parameters[connect.ParameterScale]); precision < scale || scale < 0 {
 		precision = 0
 	}
 
-	return precision, scale, err == nil && scale >= 0
+	return precision, scale, ok
 }
 
 // infinities returns the numbers that stand for PostgreSQL's -infinity and infinity in a date or timestamp.
 func (n *node) infinities() (negative, positive int64) {
 	switch {
 	case n.isDebezium && n.kind == kindDate:
-		return -2147472691, -2147472692
+		return connect.MinusInfiniteDate, connect.InfiniteDate
 	case n.isDebezium:
-		return -9223372036832400000, 9223372036825200000
+		return connect.MinusInfiniteMicros, connect.InfiniteMicros
 	case n.kind == kindDate:
 		return -math.MaxInt32, math.MaxInt32
 	}
 
 	return -math.MaxInt64, math.MaxInt64
+}
+
+// infinityOf returns "infinity" or "-infinity" if a number means that, or else "".
+func (n *node) infinityOf(units int64) string {
+	switch negative, positive := n.infinities(); {
+	case !n.hasInfinity():
+	case n.isDebezium && n.kind == kindDate:
+		return connect.InfinityOfDate(units)
+	case n.isDebezium:
+		return connect.InfinityOfTimestamp(units, n.column.Scale)
+	case units == positive:
+		return "infinity"
+	case units == negative:
+		return "-infinity"
+	}
+
+	return ""
 }
 
 type tableBuilder struct {
@@ -194,6 +224,7 @@ func (b *tableBuilder) describe(declared *node) message.Column {
 	column := n.column
 	column.Nullable = declared.isNullable() || n.kind == kindJSON
 	if n.isScalar() {
+		column.Scale = max(column.Scale, 0) // the JSON has the zeros of a negative scale
 		return column
 	}
 

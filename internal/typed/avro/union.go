@@ -67,6 +67,12 @@ func (e *encoder) appendBestBranch(dst []byte, union *node, value fields.Value) 
 		value.From = nil
 	}
 
+	if len(e.notes) > 0 {
+		if out, err := e.appendNotedBranch(dst, union, value); out != nil || err != nil {
+			return out, err
+		}
+	}
+
 	// A branch that holds the value exactly wins over one that rounds it.
 	required, wasQuiet, wasTolerant := e.fidelity, e.reader.IsQuiet, e.reader.IsTolerant
 	e.reader.IsQuiet, e.reader.IsTolerant = true, false
@@ -111,6 +117,7 @@ func (e *encoder) tryBranches(dst []byte, union *node, value fields.Value, requi
 			}
 
 			if out, err := e.appendValue(appendCount(dst, index), branch, value); err == nil {
+				e.checkGuess(out, union, branch, value)
 				return out
 			}
 
@@ -190,6 +197,8 @@ const (
 	jsonString
 	jsonArray
 	jsonObject
+
+	jsonAny = ^jsonKind(0)
 )
 
 func jsonKindOf(text []byte) jsonKind {
@@ -225,7 +234,7 @@ func (n *node) jsonKinds() jsonKind {
 	case kindMap, kindRecord:
 		return jsonObject
 	case kindJSON:
-		return ^jsonKind(0)
+		return jsonAny
 	}
 
 	return jsonString

@@ -217,6 +217,7 @@ func (f Format) recode(ctx context.Context, file segmentFile, first int64, encod
 				batch.NoteJSONNull(column)
 			}
 
+			typed.Branches{Batch: batch}.NoteFrom(records)
 			_, err = encoder.Append(0, batch, 0, 1)
 		}
 

@@ -279,9 +279,9 @@ func (e *Encoder) appendMoment(dst []byte, value convert.Value, field *format) (
 }
 
 func appendInfinity(dst []byte, isNegative bool, field *format) []byte {
-	text, date, units := infinity, int64(infiniteDate), int64(infiniteMicros)
+	text, date, units := infinity, int64(connect.InfiniteDate), int64(connect.InfiniteMicros)
 	if isNegative {
-		text, date, units = minusInfinity, minusInfiniteDate, minusInfiniteMicros
+		text, date, units = minusInfinity, connect.MinusInfiniteDate, connect.MinusInfiniteMicros
 	}
 
 	switch {

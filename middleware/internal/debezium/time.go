@@ -2,21 +2,14 @@ package debezium
 
 import (
 	"bytes"
-	"math"
 	"strconv"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/typed/connect"
 )
 
-// What Debezium sends for PostgreSQL's infinity and -infinity. No finite value of PostgreSQL has these numbers.
-const (
-	infiniteDate, minusInfiniteDate                 = -2147472692, -2147472691
-	infiniteSnapshotDate, minusInfiniteSnapshotDate = -622191234, -625821272
-	infiniteMicros, minusInfiniteMicros             = 9223372036825200000, -9223372036832400000
-
-	infinity, minusInfinity = "infinity", "-infinity"
-)
+const infinity, minusInfinity = "infinity", "-infinity"
 
 const (
 	secondsPerDay = 24 * 60 * 60
@@ -28,11 +21,8 @@ var powersOfTen = [...]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9}
 
 // appendDate appends the date that is some days after 1970-01-01.
 func appendDate(dst []byte, days int64) []byte {
-	switch days {
-	case infiniteDate, infiniteSnapshotDate:
-		return append(dst, infinity...)
-	case minusInfiniteDate, minusInfiniteSnapshotDate:
-		return append(dst, minusInfinity...)
+	if word := connect.InfinityOfDate(days); word != "" {
+		return append(dst, word...)
 	}
 
 	return appendMoment(dst, time.Unix(days*secondsPerDay, 0), "-01-02")
@@ -40,11 +30,8 @@ func appendDate(dst []byte, days int64) []byte {
 
 // appendTimestamp appends the time that is some units after 1970-01-01. A second has 10^scale units.
 func appendTimestamp(dst []byte, units int64, scale int) []byte {
-	switch {
-	case units == infiniteMicros, units == math.MaxInt64, scale == 3 && units == infiniteMicros/1000:
-		return append(dst, infinity...)
-	case units == minusInfiniteMicros, units == math.MinInt64, scale == 3 && units == minusInfiniteMicros/1000:
-		return append(dst, minusInfinity...)
+	if word := connect.InfinityOfTimestamp(units, scale); word != "" {
+		return append(dst, word...)
 	}
 
 	perSecond := powersOfTen[scale]
@@ -108,7 +95,7 @@ func appendInstant(dst []byte, at time.Time, scale int) []byte {
 // unitsOf returns a time as units since 1970. It returns false if they can't express it.
 func unitsOf(at time.Time, scale int) (units int64, ok bool) {
 	perSecond, nanosPerUnit := powersOfTen[scale], powersOfTen[9-scale]
-	limit := infiniteMicros / max(perSecond, 1e6)
+	limit := connect.InfiniteMicros / max(perSecond, 1e6)
 	seconds, nanos := at.Unix(), int64(at.Nanosecond())
 	return seconds*perSecond + nanos/nanosPerUnit, -limit < seconds && seconds < limit && nanos%nanosPerUnit == 0
 }

@@ -67,8 +67,8 @@ type Decoder struct {
 func (c *Client) NewDecoder(log *slog.Logger) *Decoder {
 	return &Decoder{
 		client: c, log: log, keyMode: c.config.keyMode(), tombstones: c.config.tombstoneMode(), keyText: []byte{},
-		keys:   partDecoder{client: c, choice: &c.config.Key.Choice, role: "key", header: wire.KeyHeader, writers: newBoundedMap[wire.ID, *writerSchema]()},
-		values: partDecoder{client: c, choice: &c.config.Choice, role: "value", header: wire.ValueHeader, writers: newBoundedMap[wire.ID, *writerSchema]()},
+		keys:   partDecoder{client: c, log: log, choice: &c.config.Key.Choice, role: "key", header: wire.KeyHeader, writers: newBoundedMap[wire.ID, *writerSchema]()},
+		values: partDecoder{client: c, log: log, choice: &c.config.Choice, role: "value", header: wire.ValueHeader, writers: newBoundedMap[wire.ID, *writerSchema]()},
 	}
 }
 
@@ -225,6 +225,7 @@ type partDecoder struct {
 	choice        *Choice
 	role, header  string
 	expectsEvents bool
+	log           *slog.Logger
 
 	writers *boundedMap[wire.ID, *writerSchema]
 	last    *writerSchema
@@ -274,6 +275,8 @@ func (p *partDecoder) decode(ctx context.Context, dst []byte, batch *message.Bat
 	if err != nil {
 		return dst, nil, fmt.Errorf("schema %s: %w", id.String(), err)
 	}
+
+	typed.Branches{Batch: batch, Index: i, IsKey: p.header == wire.KeyHeader, Log: p.log}.NoteFrom(codec)
 
 	return dst, codec.Table(), nil
 }

@@ -77,6 +77,7 @@ func (e *Encoder) Convert(ctx context.Context, dst []byte, batch *message.Batch,
 		return dst, err
 	}
 
+	e.keys.branches, e.values.branches = typed.Branches{Batch: batch, Index: i, IsKey: true}, typed.Branches{Batch: batch, Index: i}
 	keyTarget, err := e.encodeKey(ctx, batch, i)
 	if err != nil {
 		return dst, fmt.Errorf("key: %w", err)

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/typed/avro"
 )
 
 // bareType matches an Avro type such as string, whose quotes YAML has removed.
@@ -71,6 +72,7 @@ func (c *Choice) read(rules *access.Rules) (definition, error) {
 }
 
 func detectType(text string) string {
+	text = string(avro.WithoutComments(text))
 	if strings.IndexAny(strings.TrimSpace(text), `{["`) != 0 {
 		return typeProtobuf
 	}

@@ -35,6 +35,7 @@ type partEncoder struct {
 	topics       *destination.Names
 	targets      *boundedMap[targetKey, *target]
 	tolerance    typed.Tolerance // off for keys
+	branches     typed.Branches  // of the current message
 
 	began time.Time // of the batch
 	// isText means that the next input is the key of a message, in which a string has no quotes.
@@ -137,6 +138,7 @@ func (p *partEncoder) encodeTolerantly(used *target, dst, payload []byte, row me
 }
 
 func (p *partEncoder) encodeWith(used *target, dst, payload []byte, row message.Row) (out []byte, err error) {
+	p.branches.Apply(used.codec)
 	if out = append(dst, used.prefix...); p.header == wire.KeyHeader && used.codec.Table() == nil {
 		out, err = p.encodeSimpleKey(used.codec, out, payload)
 	} else {
