@@ -236,7 +236,7 @@ var sqlSystems = []message.System{message.SystemPostgres, message.SystemMySQL, m
 func TestConvertingAllocatesNothing(t *testing.T) {
 	for _, system := range sqlSystems {
 		c := &Converter{Target: system}
-		for _, e := range slices.Concat(numberExamples, momentExamples, otherExamples) {
+		for _, e := range slices.Concat(numberExamples, momentExamples, otherExamples, unitExamples) {
 			raw := []byte(e.raw)
 			if _, err := c.Convert(raw, e.from, e.to); err != nil || e.to == int128 {
 				continue
@@ -252,7 +252,7 @@ func TestConvertingAllocatesNothing(t *testing.T) {
 // FuzzConvert checks that no payload panics, and that an accepted number keeps its value.
 func FuzzConvert(f *testing.F) {
 	columns := []*column{nil}
-	for _, examples := range [][]example{numberExamples, momentExamples, otherExamples} {
+	for _, examples := range [][]example{numberExamples, momentExamples, otherExamples, unitExamples} {
 		for _, e := range examples {
 			f.Add(e.raw, uint16(len(columns)), uint16(len(columns)+1))
 			columns = append(columns, e.from, e.to)

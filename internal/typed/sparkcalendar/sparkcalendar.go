@@ -82,9 +82,10 @@ func LoadZone(name string) Zone {
 
 // Seconds converts an instant. Before 1900, the legacy calendar gives a zone today's offset. If it had another
 // one, the result would depend on the writer's edition of the zone database, so such a time is refused.
+// An unknown zone counts as UTC, but only after the change of calendars.
 func (z Zone) Seconds(seconds int64) (int64, error) {
 	switch {
-	case seconds >= year1900, z.location == nil && seconds >= firstGregorianDay*secondsPerDay:
+	case seconds >= year1900, z.location == nil && seconds >= (firstGregorianDay+1)*secondsPerDay:
 		return seconds, nil
 	case z.location == nil:
 		return 0, errOldTime

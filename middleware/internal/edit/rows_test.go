@@ -85,6 +85,12 @@ func TestColumnsFollowTheirFields(t *testing.T) {
 		{`split: a`, `{"a":"{1,2}"}`, `{"a":1} {"a":2}`},
 	})
 
+	took := message.Column{Name: "took", Type: message.TypeInt, Unit: message.Unit{Type: message.TypeInterval, Tick: message.TickMonth}}
+	check(t, &message.Table{Columns: []message.Column{took}}, []example{
+		{`cast: {took: interval}`, `{"took":14}`, `{"took":"1 year 2 mons"}`},
+		{`cast: {plain: interval}`, `{"plain":14}`, "bad: known unit"},
+	})
+
 	plain := batchOf(`{"x":1,"n":"1","d":"1.2.2026"}`)
 	open(t, `cast: {n: int}; parse_date: {fields: d, format: "%d.%m.%Y"}`).run(plain)
 	equal(t, "without a table", describe(plain.Row(0)), "n:integer d:date")

@@ -132,7 +132,7 @@ func (c *inferredColumn) settleType(plan *Plan) {
 	}
 
 	if plan != nil && plan.Config.InfersTypes() {
-		c.source = withTimeType(c.source, plan.converter.Target)
+		c.useTimeType(plan.converter.Target)
 	}
 }
 

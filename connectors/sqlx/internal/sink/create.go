@@ -138,4 +138,8 @@ func (c *committer) logCreated(sql string, messages *message.Batch) {
 		c.claim.Log.Info("the columns for CSV cells are text", "file", "table "+cfg.QuotedTable(), logging.Assumed,
 			"CSV cells get text columns (for numbers and dates, create it with copy --create, or column_types: infer)")
 	}
+
+	for _, warning := range create.LostUnits(c.out.Config, messages.Row(0).Table) {
+		c.claim.Log.Warn(warning, logging.Surprise)
+	}
 }

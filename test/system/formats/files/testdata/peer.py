@@ -33,6 +33,24 @@ def create_arrow(name: str) -> None:
     pq.write_table(pa.table({"id": [-1], name: column}), f"{name}.parquet")
 
 
+def create_annotated(path: str) -> None:
+    """Write numbers whose units and zones are only in the Arrow schema."""
+    took = pa.array([90], pa.duration("s"))
+    columns = {unit: took.cast(pa.duration(unit)) for unit in ("s", "ms", "us", "ns")}
+    columns["grid"] = pa.array([[[90]]], pa.list_(pa.list_(took.type)))
+    columns["at"] = pa.array([1719835200], pa.timestamp("s", "Asia/Tokyo"))
+
+    table = pa.table(columns)
+    for name, frequency, count in ("day", "D", 19000), ("month", "M", 648):
+        period = {
+            "ARROW:extension:name": "pandas.period",
+            "ARROW:extension:metadata": json.dumps({"freq": frequency}),
+        }
+        table = table.append_column(pa.field(name, pa.int64(), metadata=period), [[count]])
+
+    pq.write_table(table, path, use_deprecated_int96_timestamps=True)
+
+
 def show(path: str) -> list[object]:
     """Return the metadata of create, and all records."""
     if path.endswith(".parquet"):
@@ -49,6 +67,14 @@ def sql(text: str) -> object:
     return duckdb.execute(text).fetchall()
 
 
+COMMANDS = {
+    "create": create,
+    "arrow": create_arrow,
+    "annotated": create_annotated,
+    "show": show,
+    "sql": sql,
+}
+
 for command, argument in zip(sys.argv[1::2], sys.argv[2::2], strict=True):
-    result = {"create": create, "arrow": create_arrow, "show": show, "sql": sql}[command](argument)
+    result = COMMANDS[command](argument)
     sys.stdout.write(json.dumps(result, separators=(",", ":"), default=str))

@@ -1,0 +1,34 @@
+//go:build servers
+
+package files
+
+import (
+	"testing"
+
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+func TestUnitsZonesAndCalendarsOfOtherWritersSurvive(t *testing.T) {
+	s, db := newShell(t), harness.Postgres(t).NewDatabase(t)
+	s.peer("annotated", "arrow.parquet",
+		"sql", `COPY (FROM (VALUES ('12:00:00+02'::timetz, NULL::int[2], [NULL, [3, 4], NULL]::int[2][]), (NULL, [1, 2], [])) t(clock, pair, pairs)) TO 'duck.parquet'`,
+		"sql", `COPY (SELECT DATE '1500-06-25' AS day) TO 'julian.parquet' (KV_METADATA {'org.apache.spark.legacyDateTime': ''})`)
+	harness.PostgresExec(t, db, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = "Europe/Berlin"', current_database()); END $$;
+		CREATE TABLE typed (s interval, ms interval, us interval, ns interval, grid interval[], at timestamptz, day date, month bigint);
+		CREATE TABLE months (month interval)`)
+
+	rows := func(table string) string {
+		return harness.PostgresValue[string](t, db, `SELECT string_agg(r::text, ' ' ORDER BY r::text COLLATE "C") FROM `+table+` r`)
+	}
+
+	s.copy("arrow.parquet", db+"?columns=auto&table=typed")
+	s.equal(rows("typed"), `(00:01:30,00:01:30,00:01:30,00:01:30,{{00:01:30}},"2024-07-01 14:00:00+02",2022-01-08,648)`)
+	s.copyFails(`pandas.period`, "arrow.parquet", db+"?columns=auto&table=months")
+
+	s.copy("duck.parquet", db+"?table=created", "--create")
+	s.equal(rows("created"), `(,"{1,2}",[]) (10:00:00+00,,"[null, [3, 4], null]")`)
+
+	s.write("more.csv", "day\n1400-01-01\n")
+	s.copy("more.csv", "julian.parquet")
+	s.equal(s.copy("julian.parquet", "-"), `{"day":"1500-06-15"}`+"\n"+`{"day":"1400-01-01"}`+"\n")
+}
