@@ -108,6 +108,7 @@ type branchNotes struct {
 	paths     []byte // of named
 	list      []byte
 	scratch   []byte
+	twin      string // the last one that was noted
 	hasWarned bool
 }
 
@@ -156,6 +157,7 @@ func (b *branchNotes) add(plan *node, text []byte) {
 	}
 
 	if plan.hasTwin {
+		b.twin = plan.name
 		b.addLine(hashOf(seedTwin, plan.name), plan.name)
 	}
 }
@@ -182,15 +184,23 @@ func (b *branchNotes) writeTo(to typed.Branches) {
 
 	for _, note := range b.named {
 		b.path = append(b.path[:0], note.plan.name...)
-		if name := put(note.path, b.path); note.plan.hasTwin && !b.hasWarned && to.Log != nil {
-			b.hasWarned = true
-			to.Log.Warn("records of an Avro union have the same fields, so only an output with that union tells them apart "+
-				"(for others, copy ${metadata:"+name+"} into a field with the step set)", logging.Surprise, "record", note.plan.name)
+		if name := put(note.path, b.path); note.plan.hasTwin && !b.hasWarned {
+			b.warn(to, " (for others, copy ${metadata:"+name+"} into a field with the step set)")
 		}
 	}
 
 	if len(b.list) > 0 {
 		put([]byte(listSuffix), b.list)
+	}
+
+	if b.twin != "" && !b.hasWarned {
+		b.warn(to, "")
+	}
+}
+
+func (b *branchNotes) warn(to typed.Branches, hint string) {
+	if b.hasWarned = true; to.Log != nil {
+		to.Log.Warn("records of an Avro union have the same fields, so only an output with that union tells them apart"+hint, logging.Surprise, "record", b.twin)
 	}
 }
 

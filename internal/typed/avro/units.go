@@ -3,7 +3,6 @@ package avro
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"strings"
 	"time"
 
@@ -26,22 +25,20 @@ func unitOf(name string) message.Unit {
 	dash := strings.LastIndexByte(name, '-')
 	counted, tick := unitTypes[name[:max(dash, 0)]], unitTicks[name[dash+1:]]
 
-	switch typ, isKnown := connect.Lookup(name); {
-	case name == "date", typ.Kind == connect.KindDate:
+	switch {
+	case name == "date":
 		return message.Unit{Type: message.TypeDate, Tick: message.TickDay}
-	case typ.Kind == connect.KindTime, typ.Kind == connect.KindTimestamp, typ.Kind == connect.KindDuration:
-		return message.Unit{Type: typ.Column.Type, Tick: time.Second / time.Duration(math.Pow10(typ.Column.Scale))}
 	case strings.HasPrefix(name, "interval year"), name == "interval month":
 		return message.Unit{Type: message.TypeInterval, Tick: message.TickMonth}
 	case strings.HasPrefix(name, "interval "):
 		return message.Unit{Type: message.TypeInterval, Tick: time.Microsecond}
 	case counted != message.TypeUnknown && tick != 0:
 		return message.Unit{Type: counted, Tick: tick}
-	case counted != message.TypeUnknown, !isKnown && strings.HasPrefix(name, connect.TimePrefix):
+	case counted != message.TypeUnknown, strings.HasPrefix(name, connect.TimePrefix) && connect.UnitOf(name) == message.Unit{}:
 		return message.Unit{Type: message.TypeOther}
 	}
 
-	return message.Unit{}
+	return connect.UnitOf(name)
 }
 
 // appendCountedInterval returns nil unless the number of n is a duration that holds a text such as "00:01:30".

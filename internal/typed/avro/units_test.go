@@ -34,6 +34,7 @@ func TestColumnsGetWhatAnAnnotationMeans(t *testing.T) {
 		{logical("long", "time-nanos"), long(1e9), "1000000000", message.Column{Type: message.TypeTime}, "00:00:01"},
 		{logical("long", "date"), long(2), "2", message.Column{Type: message.TypeDate}, "1970-01-03"},
 		{connectNamed("long", connect.TimePrefix+"Fortnights"), long(2), "2", interval, ""},
+		{connectNamed("int", connect.NameYear), long(2024), "2024", interval, ""},
 		{connectNamed("int", connect.NameDate), long(-622191234), `"infinity"`, message.Column{Type: message.TypeDate}, "infinity"},
 		{connectNamed("bytes", connect.NameBits), "\x04\x01\x02", `"AQI="`, message.Column{Type: message.TypeBits, Size: 10, Padded: true}, "1000000001"},
 		{connectNamed("bytes", connect.NameBits), "\x02\x01", `"AQ=="`, message.Column{Type: message.TypeBits}, ""},

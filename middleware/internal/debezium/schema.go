@@ -59,6 +59,9 @@ func (s *schema) describe(system message.System) (format, message.Column, error)
 
 	field, column := format{kind: typ.Kind, base: s.Type, name: s.Name, scale: typ.Column.Scale}, typ.Column
 	column.Name, column.Nullable = s.Field, s.Optional
+	if s.Name == connect.NameYear {
+		column.Unit.Type = message.TypeOther
+	}
 
 	var err error
 	switch typ.Kind {
