@@ -59,7 +59,7 @@ func TestNanosecondsForSparkAreRoundedOnlyOnRequest(t *testing.T) {
 	}
 }
 
-func TestALostUnitIsNamed(t *testing.T) {
+func TestALostUnitOrZoneIsNamed(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	encoder := newTestEncoder(t, tabular.Settings{}, nil)
@@ -67,7 +67,8 @@ func TestALostUnitIsNamed(t *testing.T) {
 
 	duration := message.Column{Type: message.TypeInt, Size: 64, Unit: message.Unit{Type: message.TypeInterval, Tick: time.Second}}
 	encoder.writeAll(batchOf(tableOf(duration), `{"a":90}`, `{"a":5}`))
-	if strings.Count(log.String(), `\"a\" counts seconds`) != 1 {
+	encoder.writeAll(batchOf(tableOf(message.Column{Type: message.TypeTime, InUTC: true}), `{"a":"10:00:00"}`))
+	if strings.Count(log.String(), `\"a\" counts seconds`) != 1 || !strings.Contains(log.String(), "in UTC") {
 		t.Errorf("the log is %q", &log)
 	}
 }

@@ -50,12 +50,20 @@ func (e *Encoder) checkUnits(bound *tableBinding) {
 	}
 }
 
-// warnOfUnits names the numbers that stand for times, and lose their unit.
+// warnOfUnits names the times that lose their unit or their zone.
 func (e *Encoder) warnOfUnits(parent *binding, prefix string) {
 	for i := range parent.parts {
 		part := &parent.parts[i]
 		e.warnOfUnits(part, prefix+part.name+".")
-		if !part.from.HasUnit() || part.isGiven && !part.isPinned {
+		if part.from == nil || part.isGiven && !part.isPinned {
+			continue
+		}
+
+		if part.from.InUTC {
+			e.warn("column %q has times of day in UTC, but the file doesn't store the zone (to confirm that, give its type with the setting schema)", prefix+part.name)
+		}
+
+		if !part.from.HasUnit() {
 			continue
 		}
 
