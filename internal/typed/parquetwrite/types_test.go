@@ -162,17 +162,17 @@ func TestFarYearNamesATypeThatHoldsIt(t *testing.T) {
 	}
 }
 
-func TestLosingATypeWarnsOnce(t *testing.T) {
+func TestPartsThatDifferWarnOnceForEachColumn(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	encoder := newTestEncoder(t, given(""), nil)
-	encoder.Log = slog.New(slog.NewTextHandler(&log, nil))
+	encoder.Log, encoder.WritesParts = slog.New(slog.NewTextHandler(&log, nil)), true
 	encoder.writeAll(batchOf(german, `{"price":"1,234","n":"1","unset":"","in":{"keys":{"k0":1}}}`))
 	for range 2 {
 		encoder.writeAll(batchOf(german, `{"price":"-","n":"1,5","unset":"x","in":{"keys":`+wideObject(300)+`}}`))
 	}
 
-	if got := log.String(); strings.Count(got, "WARN") != 2 || !strings.Contains(got, "column=price") || !strings.Contains(got, "column=in.keys") {
+	if got := log.String(); strings.Count(got, "WARN") != 4 || !strings.Contains(got, `{\"price\":\"string\"}`) || !strings.Contains(got, "struct<keys: json>") {
 		t.Errorf("got %s", got)
 	}
 }
