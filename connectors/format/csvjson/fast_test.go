@@ -43,7 +43,7 @@ func FuzzEscapesAreReadOrReported(f *testing.F) {
 				}
 			}
 
-			return []byte(strings.Repeat(strings.Join(cells, ",")+"\n", 3))
+			return []byte(strings.Repeat(strings.Join(cells, ",")+"\n", 12)) // the fast path needs a buffer that has grown
 		}
 		doubled, escaped := write(`"`, `""`), write(`"`, `\"`, `\`, `\\`)
 		want, _ := convert(t, scannerWith(t, BackslashIsText), doubled, len(doubled))
