@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide outboxes verify audit copy query sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -44,8 +44,12 @@ soak-sqs:
 # Large files and random schemas beside other programs, and a bucket with a million objects.
 soak-files:
 	$(SOAK_TEST) ./test/system/differential -all
-	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) ./test/system/formats/...
+	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) -skip TestFilesOfAllPrograms ./test/system/formats/...
 	MQB_OBJECTS=1000000 $(SOAK_TEST) -run TestManyObjects ./connectors/objectstore
+
+# All types of Spark, pandas, polars and DuckDB, into PostgreSQL and into Parquet that all four read.
+soak-programs:
+	MQB_PROGRAMS_SEED=$(SEED) $(SOAK_TEST) -v -run TestFilesOfAllPrograms ./test/system/formats/programs
 
 # Storms of Once, of the outboxes, and of changes into ClickHouse.
 soak-outboxes:
