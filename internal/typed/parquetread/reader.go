@@ -2,6 +2,7 @@
 //
 // Each column is a cursor over one page, and a record takes its values straight from these cursors. So a
 // reader holds at most one page and one dictionary for each column, however large the row groups are.
+// Those that exceed the memory go to Options.Spill.
 //
 // The decoders are our own, because those of parquet-go expand whole pages and footers, and so can't keep
 // to a memory limit.
