@@ -3,6 +3,7 @@ package clickhousejson
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -69,6 +70,10 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 		return append(dst, "null"...), nil
 	}
 
+	if err := checkUnits(value.From, to); err != nil {
+		return dst, err
+	}
+
 	switch to.Type {
 	case message.TypeBool, message.TypeInt, message.TypeDecimal, message.TypeFloat, message.TypeArray:
 		if fitted.Type != to.Type {
@@ -91,6 +96,18 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 	}
 
 	return AppendString(dst, fitted.Text), nil
+}
+
+func checkUnits(from, to *message.Column) error {
+	if cmp.Or(to.Element, to).Type != message.TypeJSON {
+		return nil
+	}
+
+	if part := clickhouse.MisreadPart(from, to.Native); part != nil {
+		return fmt.Errorf("has a part that counts %s, which %s would misread (make that part an integer, or convert it with the step cast)", part.Unit, to.Native)
+	}
+
+	return nil
 }
 
 // IsNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.

@@ -1,0 +1,93 @@
+package clickhouse
+
+import (
+	"cmp"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/mqbridge/mqb/message"
+)
+
+// MisreadPart returns a part of a nested column whose numbers a type would read in another unit, or nil.
+// The server gets tuples and maps as the payload has them.
+func MisreadPart(from *message.Column, typ string) (part *message.Column) {
+	if from == nil || !strings.Contains(typ, "Date") && !strings.Contains(typ, "Time") {
+		return nil
+	}
+
+	inner, _ := unwrapType(strings.TrimSpace(typ))
+	switch base, arguments := splitType(inner); {
+	case from.HasUnit() && hasOtherUnit(inner, from.Unit):
+		return from
+	case from.Nested == nil:
+		return MisreadPart(from.Element, arguments)
+	case base == "Array":
+		return MisreadPart(from.Nested.Element, arguments)
+	case base == "Map":
+		key, value := cutArgument(arguments)
+		part = cmp.Or(MisreadPart(from.Nested.Key, key), MisreadPart(from.Nested.Element, value))
+		for i := range from.Nested.Fields {
+			part = cmp.Or(part, MisreadPart(&from.Nested.Fields[i], value))
+		}
+	default:
+		for member, rest := cutArgument(arguments); member != "" && part == nil; member, rest = cutArgument(rest) {
+			part = misreadMember(from.Nested, strings.TrimSpace(member))
+		}
+	}
+
+	return part
+}
+
+// misreadMember is MisreadPart for a member of a tuple, such as "at DateTime".
+func misreadMember(from *message.Nested, member string) *message.Column {
+	name, typ, _ := strings.Cut(member, " ")
+	if quoted, ok := strings.CutPrefix(member, "`"); ok {
+		name, typ, _ = strings.Cut(quoted, "` ")
+	}
+
+	for i := range from.Fields {
+		if from.Fields[i].Name == name {
+			return MisreadPart(&from.Fields[i], typ)
+		}
+	}
+
+	return MisreadPart(from.Element, typ)
+}
+
+func hasOtherUnit(typ string, unit message.Unit) bool {
+	isClock := unit.Type == message.TypeTime || unit.Type == message.TypeInterval
+
+	switch to := DescribeColumn("", typ); to.Type {
+	case message.TypeDate:
+		return isClock || unit.Tick != message.TickDay
+	case message.TypeInstant, message.TypeTime:
+		return isClock != (to.Type == message.TypeTime) || unit.Tick*time.Duration(math.Pow10(to.Scale)) != time.Second
+	}
+
+	return false
+}
+
+// cutArgument cuts at the first comma outside of parentheses and quotes.
+func cutArgument(arguments string) (first, rest string) {
+	var quote byte
+	for i, depth := 0, 0; i < len(arguments); i++ {
+		switch c := arguments[i]; {
+		case c == '\\':
+			i++
+		case c == quote:
+			quote = 0
+		case quote != 0:
+		case c == '\'', c == '`':
+			quote = c
+		case c == '(':
+			depth++
+		case c == ')':
+			depth--
+		case c == ',' && depth == 0:
+			return arguments[:i], arguments[i+1:]
+		}
+	}
+
+	return arguments, ""
+}
