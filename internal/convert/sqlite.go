@@ -12,6 +12,10 @@ import (
 // of another type. A column takes each of these, whatever its declared type is. But most columns turn a text
 // that looks like a number into an integer or a double, so such a text must fit one of them.
 func (c *Converter) fitSQLite(v Value, to *message.Column) (Value, error) {
+	if v.Type == message.TypeInstant && IsZonedInt96(v.From) {
+		v.spelled = bytes.TrimSuffix(v.spelled, []byte("Z")) // SQLite assumes UTC, and compares keys as text
+	}
+
 	switch {
 	case to.Type == message.TypeText && v.Type == message.TypeBits: // whichever way the input spells them
 		return v.as(message.TypeText, v.Text), nil

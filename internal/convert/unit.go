@@ -25,6 +25,12 @@ func isZonedTime(column *message.Column) bool {
 	return column.Type == message.TypeOther && strings.HasSuffix(column.Native, " with time zone")
 }
 
+// IsZonedInt96 reports whether a column has Parquet's INT96 as instants, as Spark writes them. Releases up to
+// 93ac0d1 read these without a zone, and their outputs must continue. column may be nil.
+func IsZonedInt96(column *message.Column) bool {
+	return column != nil && column.Type == message.TypeInstant && column.Native == "INT96"
+}
+
 // applyUnit turns a number with a unit into what it stands for, if the column would read it as a time.
 func (c *Converter) applyUnit(v Value, to *message.Column) (Value, error) {
 	unit, wanted := v.From.Unit, to.Type

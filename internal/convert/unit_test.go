@@ -51,3 +51,13 @@ func TestNumbersWithUnitsBecomeTimesOrAreRefused(t *testing.T) {
 	checkExamples(t, &Converter{Target: message.SystemPostgres}, unitExamples)
 	checkExamples(t, &Converter{Target: message.SystemClickHouse}, []example{{`19000`, epochDays, instant, "2022-01-08 00:00:00"}})
 }
+
+func TestInt96KeepsItsSpellingInSQLite(t *testing.T) {
+	t.Parallel()
+	from, to := &column{Type: message.TypeInstant, Native: "INT96"}, &column{Type: message.TypeTimestamp, Native: "datetime"}
+
+	got, err := (&Converter{Target: message.SystemSQLite}).Convert([]byte(`"2024-07-01T12:00:00Z"`), from, to)
+	if string(got.Text) != "2024-07-01T12:00:00" {
+		t.Errorf("got %s, %v", got.Text, err)
+	}
+}

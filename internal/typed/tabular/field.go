@@ -243,6 +243,7 @@ func (b *binding) nameParts() {
 
 // bind returns false if the column declares something that the field lacks.
 func bind(target *field, from *message.Column, members source) (bound binding, isCovered bool) {
+	from = target.sourceColumn(from)
 	bound = binding{field: target, from: from, size: 1, prefix: string(jsontext.AppendString(nil, []byte(target.name))) + ":"}
 	bound.takesStrings = target.column.Type == message.TypeText && (!isDeclared(from) || from.Type == message.TypeText)
 	bound.takesCommonCells = isCell(from) && !isDeclared(from) && from.Notation == nil && target.shape.has(fromCell)

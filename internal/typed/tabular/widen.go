@@ -87,7 +87,7 @@ func (w *widener) declare(target *field, from *message.Column, ancestors []*mess
 	}
 
 	if target.isOpen() {
-		target.setShape(target.shape.join(declaredShape(from)))
+		target.setShape(target.shape.join(declaredShape(target.sourceColumn(from))))
 		if target.nesting() != 0 && (w.isExhausted(len(ancestors)+1) || from.Nested != nil && slices.Contains(ancestors, from.Nested)) {
 			target.becomeJSON()
 		}
@@ -162,7 +162,7 @@ func (w *widener) addValue(target *field, raw []byte, from *message.Column, dept
 	}
 
 	if target.isOpen() {
-		joined := target.shape.join(w.shapeOf(raw, from, target))
+		joined := target.shape.join(w.shapeOf(raw, target.sourceColumn(from), target))
 		if _, isMixed := joined.column(); isMixed && !joined.has(fromTable|fromCell) && !isCell(from) {
 			if target.hadValues {
 				return unfit(raw, target)
