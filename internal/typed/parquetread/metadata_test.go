@@ -63,6 +63,7 @@ func TestSparkZonesAndCalendars(t *testing.T) {
 		{"UTC", int96("1500-06-25").withMetadata(sparkcalendar.LegacyInt96Key, "", zone, "UTC"), `{"v":"1500-06-15T00:00:00.000001Z"}`},
 		{"today's offset", int96("1899-12-30").withMetadata(sparkcalendar.LegacyInt96Key, "", zone, "Europe/Berlin"), `{"v":"1899-12-30T00:00:00.000001Z"}`},
 		{"local mean time", int96("1880-01-01").withMetadata(sparkcalendar.LegacyInt96Key, "", zone, "Europe/Berlin"), refused + oldTime.Error()},
+		{"disputed zone", int96("1899-12-30").withMetadata(sparkcalendar.LegacyInt96Key, "", zone, "Africa/Lome"), refused + oldTime.Error()},
 		{"unknown zone", int96("1500-06-25").withMetadata(version, "3.0.1"), refused + oldTime.Error()},
 		{"variant", plainVariant.withMetadata(sparkSchemaKey, sparkSchema(`"variant"`)), `{"v":7}`},
 	})

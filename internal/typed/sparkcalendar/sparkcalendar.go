@@ -4,6 +4,7 @@ package sparkcalendar
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 )
@@ -63,8 +64,15 @@ func Days(days int64) (int64, error) {
 
 // Zone is the time zone of a writer. The zero value is an unknown one.
 type Zone struct {
-	location *time.Location
-	standard int // today's offset in winter
+	location   *time.Location
+	standard   int // today's offset in winter
+	isDisputed bool
+}
+
+// disputedZones have today's offset in our zone database at times when they have another one in Spark's.
+var disputedZones = []string{
+	"Africa/Bujumbura", "Africa/Kinshasa", "Africa/Lome", "Africa/Mogadishu", "America/Blanc-Sablon", "America/Nipigon",
+	"America/Rainy_River", "America/Thunder_Bay", "Europe/Skopje", "Europe/Vaduz", "Indian/Christmas", "Indian/Cocos",
 }
 
 // LoadZone returns the zone for the value of ZoneKey.
@@ -77,7 +85,7 @@ func LoadZone(name string) Zone {
 	_, january := time.Date(2025, time.January, 1, 0, 0, 0, 0, location).Zone()
 	_, july := time.Date(2025, time.July, 1, 0, 0, 0, 0, location).Zone()
 
-	return Zone{location, min(january, july)}
+	return Zone{location, min(january, july), slices.Contains(disputedZones, name)}
 }
 
 // Seconds converts an instant. Before 1900, the legacy calendar gives a zone today's offset. If it had another
@@ -87,7 +95,7 @@ func (z Zone) Seconds(seconds int64) (int64, error) {
 	switch {
 	case seconds >= year1900, z.location == nil && seconds >= (firstGregorianDay+1)*secondsPerDay:
 		return seconds, nil
-	case z.location == nil:
+	case z.location == nil, z.isDisputed:
 		return 0, errOldTime
 	}
 
