@@ -230,11 +230,18 @@ func hasSameType(a, b *message.Column) bool {
 		return a == b
 	case a.Type != b.Type || a.Size != b.Size || a.Scale != b.Scale || a.Unsigned != b.Unsigned || !hasSameType(a.Element, b.Element):
 		return false
+	case hasForeignMeaning(a) != hasForeignMeaning(b):
+		return false
 	case a.Nested == nil || b.Nested == nil:
 		return a.Nested == b.Nested
 	}
 
 	return hasSameType(a.Nested.Key, b.Nested.Key) && hasSameType(a.Nested.Element, b.Nested.Element) && hasSameColumns(a.Nested.Fields, b.Nested.Fields)
+}
+
+// hasForeignMeaning reports whether a column says something that our writer would drop or ignore.
+func hasForeignMeaning(c *message.Column) bool {
+	return c.InUTC || c.Unit.Type == message.TypeInterval || c.Native == "VARIANT" || c.Native == "GEOMETRY" || c.Native == "GEOGRAPHY"
 }
 
 func hasSameColumns(a, b []message.Column) bool {

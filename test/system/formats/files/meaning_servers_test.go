@@ -32,3 +32,18 @@ func TestUnitsZonesAndCalendarsOfOtherWritersSurvive(t *testing.T) {
 	s.copy("more.csv", "julian.parquet")
 	s.equal(s.copy("julian.parquet", "-"), `{"day":"1500-06-15"}`+"\n"+`{"day":"1400-01-01"}`+"\n")
 }
+
+func TestAppendingKeepsTheMeaningOfAFile(t *testing.T) {
+	const sparkInterval = `'org.apache.spark.sql.parquet.row.metadata': '{"fields":[{"name":"v","type":"interval day"}]}'`
+
+	s := newShell(t)
+	s.write("in.csv", "id\n1\n")
+	s.peer("sql", `COPY (SELECT 1::bigint v) TO 'interval.parquet' (KV_METADATA {`+sparkInterval+`})`,
+		"sql", `COPY (SELECT '12:00:00+02'::timetz v) TO 'time.parquet'`,
+		"sql", `COPY (SELECT 1::variant v) TO 'variant.parquet'`,
+		"sql", `COPY (SELECT 'POINT(1 2)'::geometry v) TO 'geometry.parquet' (GEOPARQUET_VERSION 'NONE')`)
+
+	for _, name := range []string{"interval", "time", "variant", "geometry"} {
+		s.copyFails(`"v" would get another type`, "in.csv", name+".parquet")
+	}
+}
