@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -127,4 +128,44 @@ func TestCompatibilityIsRefusedWhereItCannotWork(t *testing.T) {
 	wantCopyFails(t, dir, "format: parquet", in, dir+"/out.csv?compatibility=spark")
 	wantCopyFails(t, dir, "format: parquet", in, dir+"/out.avro?compatibility=spark")
 	wantCopyFails(t, dir, "Spark can't read uuid", in, dir+`/out.parquet?compatibility=spark&schema={"a":"list<uuid>"}`)
+}
+
+func TestOneFileDoesNotDecideWhichRecordsOfAnotherAreBad(t *testing.T) {
+	t.Parallel()
+	in, dir := t.TempDir(), t.TempDir()
+	copyTo := func(lake, flag string) string {
+		return mustCopy(t, dir, in+"/*.jsonl", "object_store:?format=parquet&url=file://"+dir+"/"+lake, "--on-error", "drop", flag).err
+	}
+
+	writeInput(t, in, "1.jsonl", `{"a":1}`+"\n"+`{"a":"bad"}`+"\n")
+	copyTo("resumed", "--resume")
+	copyTo("repeated", "--no-resume")
+	writeInput(t, in, "2.jsonl", `{"a":"x"}`+"\n")
+
+	for lake, flag := range map[string]string{"resumed": "--resume", "repeated": "--no-resume"} {
+		warnings := copyTo(lake, flag)
+		mustCopy(t, dir, dir+"/"+lake+"/*/*/*/*.parquet", dir+"/"+lake+".jsonl")
+
+		records := strings.Fields(contentOf(dir + "/" + lake + ".jsonl"))
+		if slices.Sort(records); !slices.Equal(records, []string{`{"a":"x"}`, `{"a":1}`}) || !strings.Contains(warnings, "in some parts") {
+			t.Errorf("%s has %s: %s", lake, records, warnings)
+		}
+	}
+}
+
+func TestKeysThatChangeFromFileToFileAreData(t *testing.T) {
+	t.Parallel()
+	in, dir := t.TempDir(), t.TempDir()
+
+	var want []string
+	for _, name := range []string{"a", "b"} {
+		for i := range 200 {
+			want = append(want, fmt.Sprintf(`{"m":{"%s%03d":1}}`, name, i))
+		}
+
+		writeInput(t, in, name+".jsonl", strings.Join(want[len(want)-200:], "\n")+"\n")
+	}
+
+	mustCopy(t, dir, in+"/*.jsonl", dir+"/lake/?format=parquet")
+	wantAgreeingParts(t, dir+"/lake", want...)
 }

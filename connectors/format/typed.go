@@ -49,7 +49,7 @@ func NewFolderEncoder(cfg Config, claim connectors.Claim, state []byte) (FileEnc
 func newFileEncoder(cfg Config, claim connectors.Claim, state []byte, perTable bool) (FileEncoder, error) {
 	options := container.Options{
 		Format: container.Format(cfg.Format), Compression: cfg.Compression, Settings: cfg.schema(), Log: claim.Log, Rounded: claim.Rounded,
-		PerTable: perTable, WritesParts: true, Shared: cfg.shared,
+		PerTable: perTable, WritesParts: true, Shared: cfg.shared, Partition: claim.Partition.ID,
 	}
 	encoder, err := options.NewEncoder(state)
 	if err != nil {

@@ -31,7 +31,7 @@ type Options struct {
 	PerTable bool
 	// WritesParts means that the files stay apart.
 	WritesParts bool
-	// Shared may be nil. A Spool also needs the id of its Partition.
+	// Shared may be nil. It needs the id of the Partition.
 	Shared    *Shared
 	Partition string
 
@@ -52,7 +52,7 @@ func (o Options) NewEncoder(state []byte) (typed.FileEncoder, error) {
 	}
 
 	if o.WritesParts && len(state) == 0 {
-		state = o.Shared.FirstState
+		state = o.firstState()
 	}
 
 	if o.PerTable {

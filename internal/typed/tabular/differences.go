@@ -22,6 +22,13 @@ func (h *History) swapSchema(table tableName, root *field) *field {
 	return before
 }
 
+// Expect makes the next file warn if its schema differs from a state.
+func (h *History) Expect(settings Settings, state []byte) {
+	if earlier, err := NewEncoder(nil, settings, state); err == nil {
+		h.swapSchema(tableName{}, earlier.current.root)
+	}
+}
+
 // warnOfDifferences compares the open set with this encoder's last one, and with the last one of any partition.
 func (e *Encoder) warnOfDifferences() {
 	if e.hasEarlierFiles {

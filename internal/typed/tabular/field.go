@@ -64,6 +64,10 @@ func (f *field) setShape(next shape) {
 	f.shape, f.column = next, column
 }
 
+func (f *field) hasDataAsKeys() bool {
+	return f.isOpen() && len(f.children) > maxInferredMembers && !f.shape.has(fromTable)
+}
+
 func (f *field) becomeJSON() { f.setShape(shape{traits: kindJSON}) }
 
 func (f *field) addMember(member *field) {

@@ -135,7 +135,7 @@ func (w *widener) addMembers(parent *field, object []byte, from source, depth in
 
 		member := w.member(parent, name)
 		switch {
-		case parent.isOpen() && len(parent.children) > maxInferredMembers && !parent.shape.has(fromTable):
+		case parent.hasDataAsKeys():
 			parent.becomeJSON()
 			return nil
 		case parent.isGiven && len(parent.children) > maxFields:

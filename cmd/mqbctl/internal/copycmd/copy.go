@@ -354,9 +354,6 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 	return hideRouteName(err, id)
 }
 
-// minSurveyRecords lets the types of a copy with --limit fit what --resume adds, and keeps a trial quick.
-const minSurveyRecords = 1_000_000
-
 func copyJob(c *cli.App, o copyOptions, spec *route.Spec, registry *connectors.Registry, canResume bool) run.Job {
 	id := spec.Name
 	j := run.Job{Name: id, Text: []byte(spec.Normalized()), Options: o.Options, Registry: registry, Fresh: !o.resume, Hidden: "route " + id + " "}
@@ -372,7 +369,7 @@ func copyJob(c *cli.App, o copyOptions, spec *route.Spec, registry *connectors.R
 	}
 
 	if j.Unbounded, j.SurveyRecords = registry, math.MaxInt64; o.limit > 0 {
-		j.SurveyRecords = max(o.limit, minSurveyRecords)
+		j.SurveyRecords = o.limit
 	}
 
 	j.OnApplied = func() error { return o.times.Save(o.DataDir) }

@@ -24,7 +24,7 @@ type typedOutput struct {
 // offerInputs lets outputs of Parquet and Avro see their whole input.
 func (l *LocalRun) offerInputs(ctx context.Context, list []catalog.Explanation) error {
 	for _, e := range list {
-		if input := e.Spec.InputCapabilities(); !input.Previewable || !input.EndsItself || !input.LagInBytes || input.HoldsLog {
+		if !readsFiles(e.Spec.InputCapabilities()) {
 			continue
 		}
 
@@ -34,17 +34,22 @@ func (l *LocalRun) offerInputs(ctx context.Context, list []catalog.Explanation) 
 			}
 
 			output := typedOutput{l, e.Spec, i}
-			state, err := output.firstState(ctx)
+			first, err := output.firstSchema(ctx)
 			if err != nil {
 				return err
 			}
 
-			shared := &container.Shared{FirstState: state, Reread: output.reread}
+			shared := &container.Shared{First: first, Reread: output.reread}
 			shared.Offer(l.env.Scope, e.Spec.Name, leg.Name)
 		}
 	}
 
 	return nil
+}
+
+// readsFiles is false for a snapshot of PostgreSQL, which also counts its lag in bytes.
+func readsFiles(input route.SourceCapabilities) bool {
+	return input.Previewable && input.EndsItself && input.LagInBytes && !input.PartialRows
 }
 
 // openScanner has a budget of its own, since a run that waits for the scan may hold all of the node's.

@@ -119,7 +119,7 @@ type Job struct {
 	Sample string
 	// OnApplied is called when the routes are stored, and before they run. It may be nil.
 	OnApplied func() error
-	// SurveyRecords is how many records may be read beforehand, to choose the types of parts.
+	// SurveyRecords is how many records are read beforehand, to choose the types of parts.
 	SurveyRecords int64
 	// Unbounded is Registry without the limits of a copy, for reading the input once more. It may be nil.
 	Unbounded *connectors.Registry

@@ -2,6 +2,7 @@ package run
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -18,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/objectstore"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -25,9 +27,15 @@ import (
 // pendingSurvey is stored until a survey ends, so that a resumed copy repeats it.
 const pendingSurvey = "pending"
 
-// firstState returns the schema with which all parts begin, or nil. Only a new copy surveys its input. It stores
+// A copy with --limit surveys up to one of these amounts, so that its types fit what --resume adds.
+const (
+	trialRecords = 1_000_000
+	trialBytes   = 128 << 20
+)
+
+// firstSchema returns the schema with which all parts begin, or nil. Only a new copy surveys its input. It stores
 // the result, because a part that was promised before a crash must be made again with the same schema.
-func (o typedOutput) firstState(ctx context.Context) ([]byte, error) {
+func (o typedOutput) firstSchema(ctx context.Context) (*container.FirstSchema, error) {
 	settings, hasFolders := partSettings(o.spec.Outputs()[o.leg].Endpoint.Config)
 	if settings == nil || o.SurveyRecords == 0 {
 		return nil, nil
@@ -35,11 +43,8 @@ func (o typedOutput) firstState(ctx context.Context) ([]byte, error) {
 
 	path := filepath.Join(o.Options.DataDir, fmt.Sprint("schema-", o.leg))
 	if o.resumes {
-		state, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, nil
-		} else if string(state) != pendingSurvey {
-			return state, err
+		if first, isPending, err := loadSurvey(path); !isPending {
+			return first, err
 		}
 	}
 
@@ -51,12 +56,14 @@ func (o typedOutput) firstState(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 
-	state := o.survey(ctx, *settings, hasFolders)
+	first := o.survey(ctx, *settings, hasFolders)
 	if ctx.Err() != nil {
 		return nil, &api.Error{Message: "interrupted while choosing the types: nothing was written", Code: api.CodeFailed}
 	}
 
-	return state, storeSurvey(path, state)
+	stored, _ := json.Marshal(first) // its types can't fail
+
+	return first, storeSurvey(path, stored)
 }
 
 // partSettings returns nil unless an output writes parts.
@@ -72,6 +79,19 @@ func partSettings(config any) (_ *tabular.Settings, hasFolders bool) {
 	return nil, false
 }
 
+func loadSurvey(path string) (first *container.FirstSchema, isPending bool, _ error) {
+	stored, err := os.ReadFile(path)
+	if isPending = string(stored) == pendingSurvey; err == nil && !isPending {
+		err = json.Unmarshal(stored, &first)
+	}
+
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, false, fmt.Errorf("read the types of this copy: %w", err)
+	}
+
+	return first, isPending, nil
+}
+
 func storeSurvey(path string, state []byte) error {
 	temporary, err := durable.WriteTemp(filepath.Dir(path), ".schema-*", state, 0o600)
 	if err != nil {
@@ -82,7 +102,7 @@ func storeSurvey(path string, state []byte) error {
 }
 
 // survey never fails. The copy reports what can't be read, and the output warns if its parts differ.
-func (o typedOutput) survey(ctx context.Context, settings tabular.Settings, hasFolders bool) []byte {
+func (o typedOutput) survey(ctx context.Context, settings tabular.Settings, hasFolders bool) *container.FirstSchema {
 	scanner, err := o.openScanner()
 	if err != nil {
 		o.Log.Info("the parts choose their types separately", "reason", err)
@@ -95,30 +115,39 @@ func (o typedOutput) survey(ctx context.Context, settings tabular.Settings, hasF
 	})
 	defer note.Stop()
 
-	all := o.surveyPartitions(ctx, scanner, settings)
+	all, surveyed := o.surveyPartitions(ctx, scanner, settings)
 	if hasFolders && all.HasManyTables() { // each table keeps its own columns
 		return nil
 	}
 
-	return all.State()
+	first := &container.FirstSchema{State: all.State()}
+	if all.HasSettledKinds() {
+		first.Only = surveyed
+	}
+
+	return first
 }
 
 // surveyPartitions reads several partitions at a time. It merges them in their order, which is that of the columns.
-func (o typedOutput) surveyPartitions(ctx context.Context, scanner *preview.Scanner, settings tabular.Settings) *tabular.Survey {
+func (o typedOutput) surveyPartitions(ctx context.Context, scanner *preview.Scanner, settings tabular.Settings) (*tabular.Survey, map[string]bool) {
 	all, _ := tabular.NewSurvey(settings) // they were validated
 	partitions, _ := scanner.Partitions(ctx)
 	hasFixedColumns := !scanner.HasSteps() && !o.spec.InputCapabilities().Changing // each partition is one file
 
-	var records atomic.Int64
+	var records, bytes atomic.Int64
+	wantsMore := func() bool {
+		return records.Load() < o.SurveyRecords || records.Load() < trialRecords && bytes.Load() < trialBytes
+	}
+
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
 
-	last := make(chan struct{})
+	surveyed, last := map[string]bool{}, make(chan struct{})
 	close(last)
 
-	for i := 0; i < len(partitions) && records.Load() < o.SurveyRecords && ctx.Err() == nil; i++ {
+	for i := 0; i < len(partitions) && wantsMore() && ctx.Err() == nil; i++ {
 		previous, done := last, make(chan struct{})
-		last = done
+		surveyed[partitions[i].ID], last = true, done
 
 		group.Go(func() error {
 			defer close(done)
@@ -126,7 +155,10 @@ func (o typedOutput) surveyPartitions(ctx context.Context, scanner *preview.Scan
 			own, _ := tabular.NewSurvey(settings)
 			err := scanner.Scan(ctx, partitions[i], func(batch *message.Batch) bool {
 				own.Add(batch)
-				return records.Add(int64(batch.Read)) < o.SurveyRecords && !(hasFixedColumns && own.IsSettled())
+				records.Add(int64(batch.Read))
+				bytes.Add(int64(batch.Bytes()))
+
+				return wantsMore() && !(hasFixedColumns && own.IsSettled())
 			})
 
 			<-previous
@@ -140,5 +172,5 @@ func (o typedOutput) surveyPartitions(ctx context.Context, scanner *preview.Scan
 		o.Log.Info("the types are chosen from a part of the input", "reason", err)
 	}
 
-	return all
+	return all, surveyed
 }
