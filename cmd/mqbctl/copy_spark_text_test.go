@@ -30,6 +30,8 @@ func TestCSVOfSparkIsReadOrNamesItsKey(t *testing.T) {
 		{part, ",\n1,Ann\n", 1, "csv.header: false", ""},
 		{part, "Ann,Oslo\nBo,Bonn\n", 0, "csv.header: false", ""},
 		{part, "0,1\n5,6\n", 0, "csv.header: false", `{"0":"5","1":"6"}`},
+		{part, "2020,2025\n5,6\n", 0, "csv.header: false", `{"2020":"5","2025":"6"}`},
+		{part, ",id\n0,7\n", 0, "", `"id":"7"`},
 		{part + "?csv.skip_rows=0", "1,a\n5,6\n", 0, "", `{"1":"5","a":"6"}`},
 		{"in.csv", "1,Ann\n2,Bo\n", 0, "csv.header: false", ""},
 	} {

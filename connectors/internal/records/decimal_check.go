@@ -12,8 +12,6 @@ import (
 const (
 	// maxSurvey is how much text is searched for a decimal comma before a cell such as 1.250 is delivered.
 	maxSurvey = 256 << 20
-	// sampleRecords is how many records of a batch are searched for decimal points.
-	sampleRecords = 64
 
 	decimalHint = " (set csv.decimal_comma: true or csv.decimal_point: true)"
 )
@@ -25,42 +23,53 @@ type decimalCheck struct {
 	surveyedTo   int64
 }
 
-// checkDecimals changes r.table if a batch needs it. It ends the check once the answer is known.
-func (r *Reader) checkDecimals(b *message.Batch) error {
+// checkDecimals changes r.table if a batch needs it. It ends the check once the answer is known. A file is always
+// judged from its first record, so that a resumed run gets the same answer.
+func (r *Reader) checkDecimals(b *message.Batch, isFirst bool) error {
 	check := r.decimals
-	if check == nil || r.position.Offset <= check.surveyedTo && check.summary()&decimalComma == 0 {
+	if check == nil || r.position.Offset <= check.surveyedTo {
 		return nil
 	}
 
 	wasDelivered, isAmbiguous := check.sawAmbiguous, hasAmbiguousPoint(b.Arena)
-	if isAmbiguous || (wasDelivered || r.isPipe) && hasCommaBeforeDigit(b.Arena) {
+	switch isWatching := wasDelivered || r.isPipe; {
+	case isAmbiguous && (isFirst || isWatching), isWatching && hasCommaBeforeDigit(b.Arena):
 		check.observe(b, b.Len())
-	} else if check.columns == nil {
+	case isFirst:
 		check.observe(b, sampleRecords)
 	}
 
 	check.sawAmbiguous = wasDelivered || isAmbiguous
-	if isAmbiguous && !wasDelivered && !r.isPipe && check.summary() != decimalPoint {
+	if sawAll := isFirst && r.position.AtEnd; isAmbiguous && !wasDelivered && !r.isPipe && !check.hasPoints && !sawAll {
 		if err := r.surveyDecimals(); err != nil {
 			return err
 		}
+
+		if r.position.Offset > check.surveyedTo {
+			check.observe(b, b.Len())
+		}
 	}
 
+	r.judgeDecimals(wasDelivered)
+	return nil
+}
+
+// judgeDecimals acts on what was observed. wasDelivered means that an earlier batch had a cell such as 1.250.
+func (r *Reader) judgeDecimals(wasDelivered bool) {
+	check := r.decimals
 	switch found := check.summary(); {
-	case found == decimalPoint && (check.sawAmbiguous || check.separator == ','):
+	case check.hasPoints:
 		r.decimals = nil
-	case found&ambiguousPoint == 0:
+	case !check.sawAmbiguous, found&ambiguousPoint == 0:
 	case found&decimalComma != 0:
 		r.table, r.decimals = r.input.ambiguousTable, nil
 		r.logAssumption("the file has decimal commas, so cells such as 1.250 are not read as numbers" + decimalHint)
 		if wasDelivered {
 			r.logSurprise(r.file.Name() + ": decimal commas begin late, so earlier cells such as 1.250 may have become 1.25 (read it again with csv.decimal_comma: true)")
 		}
-	case check.separator == ';':
+	case check.separator == ';', found&(numberPair|digitPair) != 0:
 		r.noteOnce("as a number, a cell such as 1.250 is read as 1.25" + decimalHint)
 	}
-
-	return nil
 }
 
 // surveyDecimals reads the file from its beginning with a second reader. Faults of the content are left to the first.
@@ -87,18 +96,15 @@ func (r *Reader) surveyDecimals() error {
 	defer survey.content.Close()
 	defer survey.life.End()
 
-	for check := r.decimals; check.surveyedTo < maxSurvey && check.summary() != decimalPoint; {
+	check := r.decimals
+	check.columnMarks = columnMarks{separator: check.separator}
+	for check.surveyedTo < maxSurvey && !check.hasPoints {
 		b, err := survey.Read(r.life)
 		if err != nil {
 			break
 		}
 
-		if hasCommaBeforeDigit(b.Arena) {
-			check.observe(b, b.Len())
-		} else {
-			check.observe(b, sampleRecords)
-		}
-
+		check.observe(b, b.Len())
 		check.surveyedTo = survey.position.Offset
 		b.Release()
 	}

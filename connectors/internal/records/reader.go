@@ -394,11 +394,6 @@ func (r *Reader) getBatch(ctx context.Context) (*message.Batch, error) {
 
 // completeBatch completes a batch that begins at from and ends at r.position.
 func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch, error) {
-	if err := r.checkDecimals(b); err != nil {
-		b.Release()
-		return nil, err
-	}
-
 	size, exact, err := r.content.KnownSize()
 	if err != nil {
 		b.Release()
@@ -413,6 +408,11 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 	}
 
 	r.position.AtEnd = exact && size == r.position.Offset
+	if err := r.checkDecimals(b, from.Offset == 0); err != nil {
+		b.Release()
+		return nil, err
+	}
+
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	r.content.Release(r.position.Offset)
 	r.updateEstimate(b, from.Offset)

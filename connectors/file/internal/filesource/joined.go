@@ -29,7 +29,8 @@ func IsJoined(p connectors.Partition) bool { return p.Attributes[attrJoined] != 
 // one partition, so a route that ends reads its files one after another.
 func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
 	files, err := s.listFiles(ctx, true)
-	if len(files) < 2 || !s.joinsFiles() {
+	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
+	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || s.Config.Delete || s.isNested {
 		return files, err
 	}
 
@@ -37,11 +38,6 @@ func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	joined.Attributes[attrJoined] = "true"
 
 	return []connectors.Partition{joined}, nil
-}
-
-func (s *Source) joinsFiles() bool {
-	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
-	return isFile && output.OnePartition() && s.Spec.ExitOnEmpty && !s.Config.Delete && !s.isNested
 }
 
 // joinedPosition is a position in one of the files. Records are numbered through all of them.

@@ -129,7 +129,7 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 			}
 		}
 
-		if !t.IsRegular() || strings.Contains("/"+p, "/"+parts.ManifestStem) || s.skipsMarker(p, d) {
+		if !t.IsRegular() || strings.Contains("/"+p, "/"+parts.ManifestStem) || fileconfig.IsMarker(p, s.glob, s.Config.IsTyped()) {
 			return nil
 		}
 
@@ -150,17 +150,6 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 	}
 
 	return out, nil
-}
-
-// skipsMarker reports whether a file such as _SUCCESS is left out. Among joined text files, an empty one stays:
-// it has no records, and stored positions count it.
-func (s *Source) skipsMarker(name string, entry fs.DirEntry) bool {
-	if !fileconfig.IsMarker(name, s.glob, s.Config.IsTyped()) {
-		return false
-	}
-
-	info, err := entry.Info()
-	return err != nil || info.Size() > 0 || s.Config.IsTyped() || !s.joinsFiles()
 }
 
 func (s *Source) NewPartition(rel string) connectors.Partition {
