@@ -1,6 +1,7 @@
 package parts
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -122,6 +123,9 @@ func (h *contentHash) startPart() {
 	}
 }
 
+// avroNotesPrefix begins the metadata with the branches of unions. No part holds it, and stored labels lack it.
+const avroNotesPrefix = route.SourcePrefix + "avro."
+
 func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 	for ; h != nil && i < j; i++ {
 		h.addField(b.Payload(i))
@@ -131,7 +135,7 @@ func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 
 		h.addField(b.Key(i))
 		for k := range b.MetaLen(i) {
-			if name, value := b.MetaAt(i, k); !h.isGeneratedID(name, value) {
+			if name, value := b.MetaAt(i, k); !h.isGeneratedID(name, value) && !bytes.HasPrefix(name, []byte(avroNotesPrefix)) {
 				h.addField(name)
 				h.addField(value)
 			}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -16,5 +17,22 @@ func TestTheHashOfTextPartsNeverChanges(t *testing.T) {
 	hash.startPart()
 	if got := hash.sum(); got != "sha256:7b0482f2903eb6ccfebcd201ad85cf02584d29bfb7f1c962ae9d6899aecae70f" {
 		t.Errorf("%s is the hash of %s", got, hash.prologue)
+	}
+}
+
+func TestAvroBranchesAreNotHashed(t *testing.T) {
+	t.Parallel()
+	batch := message.NewBatch()
+	batch.Append([]byte("7"), 0, 0)
+	sum := func() string {
+		hash := newContentHash(connectors.Claim{Spec: &route.Spec{}}, format.Config{Format: "json"})
+		hash.addMessages(batch, 0, 1)
+
+		return hash.sum()
+	}
+
+	before := sum()
+	if batch.AddText("mqb.src.avro.branch", "long"); sum() != before {
+		t.Error("the hash has changed")
 	}
 }
