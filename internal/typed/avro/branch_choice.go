@@ -38,7 +38,7 @@ func (e *encoder) appendNotedBranch(dst []byte, union *node, value fields.Value)
 	return e.tryExactly(dst, branch, value, max(e.fidelity, sameJSONKind)), nil
 }
 
-// findBranch returns -1 if no branch has the name. As in Avro's resolution, namespaces may differ and aliases count.
+// findBranch returns -1 unless one branch has the name. As in Avro's resolution, namespaces may differ and aliases count.
 func (n *node) findBranch(name []byte) int {
 	if at := slices.IndexFunc(n.branches, func(branch *node) bool { return branch.branchName() == string(name) }); at >= 0 && name != nil {
 		return at
@@ -49,7 +49,12 @@ func (n *node) findBranch(name []byte) int {
 		return short != "" && short == string(shortName(name))
 	}
 
-	return slices.IndexFunc(n.branches, func(branch *node) bool { return isWanted(branch.name) || slices.ContainsFunc(branch.aliases, isWanted) })
+	matches := func(branch *node) bool { return isWanted(branch.name) || slices.ContainsFunc(branch.aliases, isWanted) }
+	if at := slices.IndexFunc(n.branches, matches); !slices.ContainsFunc(n.branches[at+1:], matches) {
+		return at
+	}
+
+	return -1 // such as v1.Order and v2.Order
 }
 
 func (e *encoder) hasOnlyFieldsOf(record *node, text []byte) bool {

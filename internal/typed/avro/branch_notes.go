@@ -64,10 +64,10 @@ func (p valuePlace) inItem(index int, key []byte) valuePlace {
 // withValue is the hash for the list. It includes the value, since a step may have moved the items of an array.
 func (p valuePlace) withValue(text []byte) uint64 { return hashOf(p.path^hashOf(p.item, "]"), text) }
 
-// shapeOf is equal for records with the same field names, in any order.
+// shapeOf is equal for records with the same field names and kinds of JSON, in any order.
 func shapeOf(record *node) (shape uint64) {
 	for _, f := range record.fields {
-		shape += xxh3.HashString(f.name)
+		shape += xxh3.HashStringSeed(f.name, uint64(f.node.withoutNull().jsonKinds()))
 	}
 
 	return shape

@@ -82,6 +82,7 @@ func checkBranchesReturn(t *testing.T, text, data string) {
 
 func TestABranchSurvivesStepsOrIsRefused(t *testing.T) {
 	inA, inB, versions := recordOf("R", "a "+events), recordOf("R", "b "+events), unionOf(paid, recordOf("V2", `ref "int"`))
+	textual := recordOf("v2.Paid", `id "string"`)
 	for _, test := range []struct{ from, data, edited, chosen, to, want string }{
 		{inA, "\x02\x0e", `{"a":{"id":1}}`, "", inA, "\x02\x02"},
 		{inA, "\x00\x0e", `{"b":{"id":7}}`, "", inB, "\x00\x0e"},
@@ -92,6 +93,8 @@ func TestABranchSurvivesStepsOrIsRefused(t *testing.T) {
 		{events, "\x02\x0e", `{"id":7}`, "", strings.ReplaceAll(events, "shop", "lake"), "\x02\x0e"},
 		{events, "\x02\x0e", `{"id":7}`, "", versions, `error: has the branch "shop.Refunded"`},
 		{refunded, "\x0e", `{"id":7}`, "", events, "\x02\x0e"},
+		{textual, "\x027", `{"id":"7"}`, "", unionOf(paid, textual), "\x02\x027"},
+		{unionOf(recordOf("V1", `id "int"`), textual), "\x00\x0e", `{"id":7}`, "", versions, "\x00\x0e"},
 		{versions, "\x00\x0e", `{"ref":7}`, "", versions, "\x02\x0e"},
 		{`["int","long"]`, "\x00\x0e", "4294967296", "", `["int","long"]`, "\x02" + long(1<<32)},
 	} {

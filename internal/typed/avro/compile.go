@@ -283,6 +283,12 @@ func (c *compiler) finish() error {
 		}
 	}
 
+	for _, union := range c.unions {
+		if err := union.orderBranches(); err != nil {
+			return err
+		}
+	}
+
 	isVisited := map[*node]bool{}
 	for _, record := range c.records {
 		record.findEmpty(isVisited)
@@ -290,10 +296,6 @@ func (c *compiler) finish() error {
 	}
 
 	for _, union := range c.unions {
-		if err := union.orderBranches(); err != nil {
-			return err
-		}
-
 		union.findAlikeBranches()
 	}
 
