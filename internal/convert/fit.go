@@ -208,8 +208,19 @@ func (c *Converter) fitBytes(v Value, to *message.Column) (Value, error) {
 	return v.as(message.TypeBytes, data), nil
 }
 
+// Base64Text is the Native of a text that a binary column decodes, whatever the setting bytes says.
+const Base64Text = "string in base64"
+
 // decodeBySetting returns the bytes of a text, by the setting bytes.
 func (c *Converter) decodeBySetting(v Value) ([]byte, error) {
+	if v.From != nil && v.From.Native == Base64Text {
+		if data, ok := c.decode(v.Text, message.SpellingBase64); ok {
+			return data, nil
+		}
+
+		return nil, fmt.Errorf("has the value %s, which is not base64", v.shown())
+	}
+
 	spelling := message.SpellingPlain
 	switch c.Bytes {
 	case "hex":

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/codectest"
 	"github.com/mqbridge/mqb/message"
@@ -102,8 +103,12 @@ func TestConnectTypesKeepTheirMeaning(t *testing.T) {
 	for _, validates := range []bool{true, false} {
 		schema := mustCompile(t, connectRow, validates)
 		columns := schema.Table().Columns
-		if got := codectest.Describe(columns); got != "price decimal(9,2)?, took integer(64,0)?, raw bytes in base64?, byShop json?" || columns[1].Unit.Tick != time.Microsecond {
+		if got := codectest.Describe(columns); got != "price float(64,0)?, took integer(64,0)?, raw text?, byShop json?" || columns[1].Unit.Tick != time.Microsecond {
 			t.Errorf("got %s, %v", got, columns[1].Unit)
+		}
+
+		if got, err := new(convert.Converter).Convert([]byte(`"BNI="`), &columns[2], &message.Column{Type: message.TypeBytes}); string(got.Text) != "\x04\xd2" {
+			t.Errorf("a binary column gets %q, %v", got.Text, err)
 		}
 
 		for payload, want := range map[string]string{

@@ -11,6 +11,7 @@ import (
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/fields"
@@ -42,19 +43,14 @@ func (d *describer) parameter(schema *library.Schema, name string) (_ int, ok bo
 	return number, err == nil
 }
 
-// applyConnect adds what Kafka Connect and Debezium say about a value.
+// applyConnect adds what Kafka Connect and Debezium say about a value. The type stays that of the JSON,
+// since existing files, tables and derived schemas have it.
 func (d *describer) applyConnect(column *message.Column, schema *library.Schema) {
 	switch unit := connect.UnitOf(schema.Title); {
 	case column.Type == message.TypeInt && unit != message.Unit{}:
 		column.Unit, column.Native, d.hasUnits = unit, schema.Title, true
 	case column.Type == message.TypeText && schema.Title == "" && d.keyword(schema, keywordType) == connect.Bytes:
-		column.Type, column.Spelling = message.TypeBytes, message.SpellingBase64
-	case column.Type == message.TypeFloat && schema.Title == connect.NameDecimal:
-		column.Type, column.Size = message.TypeDecimal, 0
-		digits, _ := d.parameter(schema, connect.ParameterPrecision)
-		if scale, ok := d.parameter(schema, connect.ParameterScale); ok && scale >= 0 && scale <= digits && digits <= fields.MaxDecimalDigits {
-			column.Size, column.Scale = digits, scale
-		}
+		column.Native = convert.Base64Text
 	}
 }
 
