@@ -75,16 +75,3 @@ func TestOnlyNumbersWithAUnitBecomeTimes(t *testing.T) {
 		}
 	}
 }
-
-func TestIntegersOfDebeziumHaveAnUnknownUnit(t *testing.T) {
-	for name, want := range map[string]message.Type{"Value": message.TypeOther, "Job": message.TypeUnknown} {
-		file, err := compileFiles(map[string]string{"main.proto": `package shop.public.jobs; message ` + name + ` { optional int64 took = 1; }`})
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		if got := tableOf(file.plans["shop.public.jobs."+name]).Columns[0].Unit.Type; got != want {
-			t.Errorf("%s: got %s", name, got)
-		}
-	}
-}

@@ -200,19 +200,8 @@ func (b *tableBuilder) describeField(f *field) message.Column {
 	return message.Column{Type: message.TypeArray, Element: value, Native: "repeated " + value.Native}
 }
 
-// isDebeziumRow recognizes the names PREFIX.SCHEMA.TABLE.Value and ….Key. Kafka Connect's converter drops the
-// names of Debezium's types, so any integer in such a row may count days or microseconds.
-func isDebeziumRow(p *plan) bool {
-	name := p.descriptor.Name()
-	return (name == "Value" || name == "Key") && strings.Count(string(p.descriptor.ParentFile().Package()), ".") >= 2
-}
-
 func (b *tableBuilder) describeValue(f *field) *message.Column {
 	column := f.column
-	if column.Type == message.TypeInt && isDebeziumRow(b.parents[len(b.parents)-1]) {
-		column.Unit.Type = message.TypeOther
-	}
-
 	switch inner := f.message; {
 	case inner == nil || len(inner.fields) == 0:
 	case inner.form != formObject:

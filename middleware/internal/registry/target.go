@@ -102,14 +102,10 @@ func decodedMessage(payload []byte, table *message.Table) string {
 		return ""
 	}
 
-	source := table.Source()
-	if table == source {
-		return source.Name
-	}
-
-	count := 0
+	source, count := table.Source(), 0
 	for fields, _ := jsontext.NewMembers(payload); fields.Next(); count++ {
-		if !slices.ContainsFunc(source.Columns, func(column message.Column) bool { return column.Name == string(fields.Name) }) {
+		isInPlace := count < len(source.Columns) && source.Columns[count].Name == string(fields.Name)
+		if !isInPlace && !slices.ContainsFunc(source.Columns, func(column message.Column) bool { return column.Name == string(fields.Name) }) {
 			return ""
 		}
 	}

@@ -39,4 +39,9 @@ func TestADecodedMessageKeepsItsKind(t *testing.T) {
 
 		check(t, openStep(t, writingRoute, registryStep(server, test.settings)), batch, test.want)
 	}
+
+	// A new field doesn't always change the description of a row.
+	batch := check(t, openStep(t, readingRoute, registryStep(server, "")), batchOf(refund), `{"cents":5}`)
+	batch.SetPayload(0, []byte(`{"cents":5,"fee":1}`))
+	check(t, openStep(t, writingRoute, registryStep(server, "")), batch, payment+"\x10\x01")
 }
