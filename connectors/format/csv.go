@@ -28,8 +28,10 @@ type CSVConfig struct {
 	DecimalComma   bool   `yaml:"decimal_comma" doc:"Sources: numbers are written like 1.234,5. This applies to the numeric columns of databases, Parquet and Avro. Payloads keep the text of the file."`
 	DateFormat     string `yaml:"date_format" doc:"Sources: the order of day and month, such as DD.MM.YYYY or MM/DD/YYYY. This applies to the date and timestamp columns of databases, Parquet and Avro. Payloads keep the text of the file."`
 	EscapeFormulas bool   `yaml:"escape_formulas" doc:"Sinks: put an apostrophe before a text that begins with =, +, - or @, so that spreadsheets don't run it as a formula. Numbers stay as they are. Other programs, and mqb, read the apostrophe as part of the text."`
-	Escape         string `yaml:"escape" enum:"backslash|none" doc:"Sources: backslash reads files in which it escapes quotes and backslashes inside quotes, as Spark writes them. With none, backslashes are text. They are also text without this key, but a record that seems to have escapes is a bad record or gets a note."`
-	DecimalPoint   bool   `yaml:"decimal_point" doc:"Sources: 1.250 means 1.25, even if other cells look like 3,50. Without this key or decimal_comma, it is not a number in such a file."`
+
+	// The stored hash of a part covers this struct as JSON, so each further field needs omitempty.
+	Escape       string `yaml:"escape" json:",omitempty" enum:"backslash|none" doc:"Sources: backslash reads files in which it escapes quotes and backslashes inside quotes, as Spark writes them. With none, backslashes are text. They are also text without this key, but a record that seems to have escapes is a bad record or gets a note."`
+	DecimalPoint bool   `yaml:"decimal_point" json:",omitempty" doc:"Sources: 1.250 means 1.25, even if other cells look like 3,50. Without this key or decimal_comma, it is not a number in such a file."`
 }
 
 func (c *CSVConfig) validate(side route.Side) []error {
