@@ -101,6 +101,26 @@ func TestALateTextKeepsTheSpellingOfEarlierCells(t *testing.T) {
 	wantAsCSV(t, dir+"/resumed.avro", contentOf(in))
 }
 
+func TestALateTextIsRefusedIfSpellingsAreLost(t *testing.T) {
+	t.Parallel()
+
+	for cells, isKept := range map[string]bool{
+		"5\n-7\n": true, "1.50\n2.25\n": true, "5.0\n1.5\n0.0000123\n123456789012345.0\n": true, "2024-01-31\n": true,
+		"1.50\n5\n": false, "1.5\n2.25\n5\n": false, "1.5\n0.000001\n": false, "2024-01-31 12:00:00\n": false,
+	} {
+		dir := t.TempDir()
+		in := writeInput(t, dir, "in.csv", "a\n"+strings.Repeat(cells, tabular.SampleRecords)+"x\n")
+		out := "switch:?when=a == \"\"&to=null:&default=" + dir + "/out.parquet" // which can't run twice
+
+		if isKept {
+			mustCopy(t, dir, in, out)
+			wantAsCSV(t, dir+"/out.parquet", contentOf(in))
+		} else {
+			wantCopyFails(t, dir, "the spelling of earlier cells is lost", in, out)
+		}
+	}
+}
+
 func TestALateTextLosesNoRecordThatTheInputHasLost(t *testing.T) {
 	t.Parallel()
 	in, dir := t.TempDir(), t.TempDir()

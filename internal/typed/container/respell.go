@@ -24,6 +24,10 @@ func (s *Spool) noteRespellings() {
 	}
 }
 
+func (s *Spool) canReread() bool {
+	return s.hasChecksum && s.options.Shared != nil && s.options.Shared.Reread != nil
+}
+
 // restoreSpellings makes the whole file from the input again, if a column has become text. If the input doesn't
 // have exactly the records of the file, it warns and returns nil.
 func (s *Spool) restoreSpellings(ctx context.Context, scratch SpoolFile) (*io.SectionReader, error) {
@@ -31,7 +35,7 @@ func (s *Spool) restoreSpellings(ctx context.Context, scratch SpoolFile) (*io.Se
 		return nil, nil
 	}
 
-	if shared := s.options.Shared; s.hasChecksum && shared != nil && shared.Reread != nil {
+	if s.canReread() {
 		if file, err := s.encodeInput(ctx, scratch); file != nil || err != nil {
 			return file, err
 		}

@@ -93,11 +93,15 @@ func NewSpool(ctx context.Context, options Options, file SpoolFile, state SpoolS
 		return nil, err
 	}
 
-	if widening, ok := encoder.(*tabular.Encoder); ok && state.KeepsTypes {
-		widening.PinTypes()
+	s := &Spool{options: options, file: file, encoder: encoder, state: state, hasChecksum: hasChecksum}
+	if widening, ok := encoder.(*tabular.Encoder); ok {
+		widening.KeepsSpellings = !s.canReread()
+		if state.KeepsTypes {
+			widening.PinTypes()
+		}
 	}
 
-	return &Spool{options: options, file: file, encoder: encoder, state: state, hasChecksum: hasChecksum}, nil
+	return s, nil
 }
 
 // Write adds messages [i, j). After a *fault.RowsError, it has added none. Other errors are final.

@@ -233,6 +233,10 @@ func (c *classifier) numberCell(text []byte) shape {
 	}
 
 	if !found.has(hasFraction) {
+		if found.whole > 0 {
+			found.traits |= hasWholeCell
+		}
+
 		return found
 	}
 
@@ -245,6 +249,8 @@ func (c *classifier) numberCell(text []byte) shape {
 		return found.with(needsFloat)
 	case len(fraction) > 1 && fraction[len(fraction)-1] == '0':
 		found.traits |= trailingZeros
+	case hasPrefix(digits, tinyPrefix):
+		found.traits |= hasTinyCell
 	}
 
 	return found.with(prefersDecimal)

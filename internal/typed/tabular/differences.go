@@ -82,6 +82,48 @@ func describeRespellings(earlier, now *field) (warnings []string) {
 	return warnings
 }
 
+// checkSpellings applies KeepsSpellings to a wider schema. The sample still has its texts.
+func (e *Encoder) checkSpellings(wider *field, table *message.Table) error {
+	if !e.KeepsSpellings {
+		return nil
+	}
+
+	written := e.ended.root
+	if e.hasBegun {
+		written = e.current.root
+	}
+
+	var notation message.Notation
+	if cell := tableSource(table).rest; cell != nil && cell.Notation != nil {
+		notation = *cell.Notation
+	}
+
+	for i, before := range written.children {
+		if after := wider.children[i]; before.shape.has(fromCell) && after.respells(before) && before.mayLoseSpellings(notation) {
+			return inField(before.name, &fieldError{problem: fmt.Sprintf("doesn't fit %s, and the spelling of earlier cells is lost (%s, and write a new file)",
+				before.column.Native, adviseSchema(after))})
+		}
+	}
+
+	return nil
+}
+
+// mayLoseSpellings is false if the values of a column are known to print like its cells.
+func (f *field) mayLoseSpellings(notation message.Notation) bool {
+	switch f.column.Type {
+	case message.TypeBool, message.TypeText:
+		return false
+	case message.TypeDate:
+		return notation.DateOrder != ""
+	case message.TypeInt, message.TypeDecimal:
+		return notation.DecimalComma || f.column.Scale > 0 && f.shape.has(hasWholeCell)
+	case message.TypeFloat:
+		return notation.DecimalComma || f.shape.has(hasWholeCell|hasTinyCell|needsFloat) || f.shape.whole > doubleDigits
+	}
+
+	return true
+}
+
 func (f *field) respells(earlier *field) bool {
 	if typ := f.column.Type; f.nesting() == 0 {
 		return earlier.shape.kinds() != 0 && !f.hasSameType(earlier) && (typ == message.TypeText || typ == message.TypeJSON)

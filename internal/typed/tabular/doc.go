@@ -40,6 +40,7 @@
 //
 // Parts never change, so they agree only if a Survey has seen all records first. Otherwise the encoders warn.
 // A typed column of cells loses its spellings. If it becomes a string later, package container reads the input again.
+// If that is impossible, the late text is a bad record, unless the earlier cells are known to keep their spelling.
 //
 // # Given types
 //

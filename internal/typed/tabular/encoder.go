@@ -29,6 +29,8 @@ type Encoder struct {
 	WarnsOfSpark bool
 	// WritesParts means that the files stay apart, so their schemas should agree.
 	WritesParts bool
+	// KeepsSpellings refuses a record that would turn written cells into texts with another spelling.
+	KeepsSpellings bool
 
 	settings Settings
 	backend  Backend
@@ -192,6 +194,10 @@ func (e *Encoder) widenFor(payload []byte, table *message.Table, refusal error) 
 
 	root, err := widen(e.current.root, payload, table)
 	if err != nil {
+		return &typed.RecordError{Err: err}
+	}
+
+	if err := e.checkSpellings(root, table); err != nil {
 		return &typed.RecordError{Err: err}
 	}
 

@@ -41,6 +41,8 @@ func parseCommonCell(target *field, text []byte) (value int64, size int) {
 	return 0, 0
 }
 
+const tinyPrefix = "0.00000"
+
 // cutShortNumber reads a cell such as -12.50 up to its quote. size is 0 for any other.
 func cutShortNumber(text []byte) (unscaled int64, found shape, size int) {
 	start := 0
@@ -55,7 +57,11 @@ func cutShortNumber(text []byte) (unscaled int64, found shape, size int) {
 		found.traits, found.scale = found.traits|hasFraction|prefersDecimal, uint8(size-point-1)
 		if found.scale > 1 && text[size-1] == '0' {
 			found.traits |= trailingZeros
+		} else if hasPrefix(text[start:], tinyPrefix) {
+			found.traits |= hasTinyCell
 		}
+	} else {
+		found.traits |= hasWholeCell
 	}
 
 	isNumber := byteAt(text, size) == '"' && point > start && size != point+1 && (text[start] != '0' || found.whole == 1)

@@ -47,6 +47,8 @@ const (
 	prefersDecimal // a cell with a fraction, or a declared decimal
 	openPrecision  // nobody has declared how many digits there can be
 	beyondNanos    // a year that 64 bits of nanoseconds don't reach
+	hasWholeCell   // the cell 5, which a decimal or a double would lengthen
+	hasTinyCell    // the cell 0.000001, which a double would print as 1e-6
 
 	allKinds       = kindJSON<<1 - 1
 	inferredNumber = kindNumber | isSigned | openPrecision | beyondFloat32

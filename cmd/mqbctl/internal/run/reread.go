@@ -39,7 +39,11 @@ func (l *LocalRun) offerInputs(ctx context.Context, list []catalog.Explanation) 
 				return err
 			}
 
-			shared := &container.Shared{First: first, Reread: output.reread}
+			shared := &container.Shared{First: first}
+			if scanner, err := output.openScanner(); err == nil && scanner.Close() == nil {
+				shared.Reread = output.reread
+			}
+
 			shared.Offer(l.env.Scope, e.Spec.Name, leg.Name)
 		}
 	}
