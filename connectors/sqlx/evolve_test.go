@@ -163,6 +163,13 @@ func TestInferredTypesAreCorrectedByLateRows(t *testing.T) {
 			"id bigint, amount decimal, day longtext, code longtext, zip longtext, late bigint", "id integer, amount text, day text, code text, zip text, late integer")
 
 		db.exec("DROP TABLE t")
+		r := db.startOwner(creating, 1, 1)
+		r.apply(t, cellRows(`{"id":"1","v":"1e-05","n":"1","odd":"NaN","at":"2026-01-02T03:04:05.123456789"}`))
+		r.apply(t, cellRows(`{"id":"2","n":"5.0"}`, `{"id":"3","v":"11.0.1"}`), "cast?v=string")
+		db.expect("id, odd, at", "1|NaN|2026-01-02T03:04:05.123456789 2|-|-")
+		db.expect("id, n", db.choose("1|1", "1|1.0", "1|1")+" 2|5.0")
+
+		db.exec("DROP TABLE t")
 		db.exec("CREATE TABLE t (id bigint)")
 		db.startOwner(creating, 0, 3).apply(t, cellRows(`{"id":"1","more":"2"}`, `{"id":"007"}`), "would lose")
 		db.expectColumns("id bigint", "id bigint", "id bigint")

@@ -188,6 +188,7 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 		return false, err
 	}
 
+	l.surveyForTables(ctx, list)
 	if err := l.offerInputs(ctx, list); err != nil {
 		return false, err
 	}

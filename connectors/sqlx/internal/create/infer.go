@@ -1,9 +1,11 @@
 package create
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
@@ -73,7 +75,7 @@ func (p *Plan) isOfKind(raw []byte, from, to *message.Column) bool {
 		return true
 	}
 
-	switch typ := p.guesser.Add(tabular.Guess{}, raw, from).Column().Type; {
+	switch typ := p.typeOf(raw, from).Type; {
 	case isBoolean(to):
 		return typ == message.TypeBool
 	case typ == message.TypeInstant && p.converter.Target == message.SystemMySQL:
@@ -83,16 +85,42 @@ func (p *Plan) isOfKind(raw []byte, from, to *message.Column) bool {
 	}
 }
 
+func (p *Plan) typeOf(raw []byte, from *message.Column) message.Column {
+	return p.guesser.Add(tabular.Guess{}, raw, from).Column()
+}
+
+// keepsSpelling reports whether the server prints each value of an inferred type like its cell.
+func keepsSpelling(typ message.Type, from *message.Column) bool {
+	notation := cmp.Or(from.Notation, &message.Notation{})
+	return typ == message.TypeBool || typ == message.TypeInt && !notation.DecimalComma || typ == message.TypeDate && notation.DateOrder == ""
+}
+
+// lacksType reports whether the server has no type for a cell, as with nanoseconds, or NaN in MySQL.
+func (p *Plan) lacksType(raw []byte, from *message.Column) bool {
+	own := p.typeOf(raw, from)
+	if own.Type != message.TypeFloat && own.Type != message.TypeTimestamp && own.Type != message.TypeInstant {
+		return false
+	}
+
+	own.Scale, own.Native = min(own.Scale, microDigits), "inferred" // in SQLite, a type without a name takes anything
+	_, err := p.converter.Convert(raw, from, &own)
+
+	return err != nil
+}
+
 func isBoolean(column *message.Column) bool {
 	return column.Type == message.TypeBool || column.Native == "tinyint(1)"
 }
 
-// makeText gives up the inferred type of a column, unless its earlier values would change their meaning. Outside of
-// PostgreSQL, true is stored as 1, and an instant without its zone. SQLite can't replace the column of an index.
-func (p *Plan) makeText(c int, raw []byte) error {
+// makeText gives up the inferred type of a column, unless its earlier values would change their meaning, or
+// cells their spelling. Outside of PostgreSQL, true is stored as 1, and an instant without its zone.
+// SQLite can't replace the column of an index.
+func (p *Plan) makeText(c int, raw []byte, from *message.Column) error {
 	d, typ := p.Config.Dialect(), p.columns[c].Type
-	if d != dialect.Postgres && (isBoolean(typ.Column) || typ.Is(message.TypeTimestamp)) || d == dialect.SQLite && typ.Field.IsKey {
-		return fmt.Errorf("has the value %.60s, but earlier records have made its column %s (drop the table, and cast the field to a string in a step)", raw, typ.Column.Native)
+	respells := isCell(from) && !keepsSpelling(p.Table.Columns[c].Type.Column.Type, from)
+	if respells || d != dialect.Postgres && (isBoolean(typ.Column) || typ.Is(message.TypeTimestamp)) || d == dialect.SQLite && typ.Field.IsKey {
+		return fmt.Errorf("has the value %.60s, but earlier records have made its column %s (drop the table, and add the step cast?%s=string)",
+			raw, typ.Column.Native, url.QueryEscape(p.columns[c].lastField))
 	}
 
 	column := p.edit(c)
@@ -105,7 +133,7 @@ func (p *Plan) makeText(c int, raw []byte) error {
 func (p *Plan) Warnings() (texts []string) {
 	for c, column := range p.columns {
 		if column.change == becomesText {
-			texts = append(texts, fmt.Sprintf("column %q of table %s became text, since a value doesn't fit %s; earlier rows keep the spelling of that type",
+			texts = append(texts, fmt.Sprintf("column %q of table %s became text, since a value doesn't fit %s",
 				column.Name, p.Config.QuotedTable(), p.Table.Columns[c].Type.Column.Native))
 		}
 	}
@@ -122,7 +150,7 @@ func (f *columnFinder) plannedColumn(field string) *inferredColumn {
 
 	name := f.plan.columns[c].Name
 	if f.byName[name] == nil {
-		f.byName[name] = &inferredColumn{name: name}
+		f.byName[name] = &inferredColumn{name: name, guess: f.plan.Surveyed[field]}
 		f.columns = append(f.columns, f.byName[name])
 	}
 
@@ -135,7 +163,7 @@ func (p *Plan) guessValue(column *inferredColumn, raw string, table *message.Tab
 		from = table.Rest
 	}
 
-	if isPlain(table, from) && (!isCell(from) || p.Config.InfersTypes()) {
+	if isPlain(table, from) && (!isCell(from) || p.Config.InfersTypes() && !p.lacksType([]byte(raw), from)) {
 		column.guess = p.guesser.Add(column.guess, []byte(raw), from)
 	} else {
 		column.hasUnguessedValue = true

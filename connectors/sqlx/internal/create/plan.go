@@ -41,6 +41,8 @@ type Request struct {
 	Freedom Freedom
 	// RouteUID is noted in a new table with inferred types. See IsCreator.
 	RouteUID string
+	// Surveyed is nil unless the input was read beforehand.
+	Surveyed tabular.Guesses
 }
 
 // Plan says which columns to add and to change. Since it is made for one version of the table, its statements

@@ -26,7 +26,7 @@ func (p *Plan) fitValue(c int, raw []byte, from *message.Column) error {
 	}
 
 	if p.hasInferred(from) && !p.isOfKind(raw, from, column.Type.Column) {
-		return p.makeText(c, raw)
+		return p.makeText(c, raw, from)
 	}
 
 	refusal := p.checkFit(raw, from, column, column.Type.Column)
@@ -45,7 +45,7 @@ func (p *Plan) fitValue(c int, raw []byte, from *message.Column) error {
 	}
 
 	if p.hasInferred(from) && !column.Type.IsText() {
-		return p.makeText(c, raw)
+		return p.makeText(c, raw, from)
 	}
 
 	return refusal
@@ -64,6 +64,10 @@ func (p *Plan) checkFit(raw []byte, from *message.Column, column *plannedColumn,
 
 	if isNumber(to.Type) && !isDeclared(from) && isCode(raw) {
 		return fmt.Errorf("has the value %.60s, whose beginning %s would lose (make the column text, or cast the field in a step)", raw, to.Native)
+	}
+
+	if to.Type == message.TypeInt && !isBoolean(to) && isCell(from) && p.hasInferred(from) && p.typeOf(raw, from).Type != message.TypeInt {
+		return fmt.Errorf("has the value %.60s, which %s would respell", raw, to.Native) // such as 5.0; see keepsSpelling
 	}
 
 	value, err := p.converter.Read(raw, from)

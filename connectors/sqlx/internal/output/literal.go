@@ -48,7 +48,7 @@ type RecordStore interface {
 
 // NewLiteral checks the configuration. It doesn't connect.
 func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
-	o := &Literal{Output: Output{Config: cfg, Spec: site.Spec, Dialect: cfg.Dialect()}}
+	o := &Literal{Output: Output{Config: cfg, Spec: site.Spec, Dialect: cfg.Dialect(), Scope: site.Env.Scope}}
 	err := cfg.Parse()
 	if err == nil && o.Dialect == dialect.MySQL {
 		o.Catalog, o.hint = catalog.MySQL{}, mysqlHint

@@ -17,6 +17,7 @@ type Output struct {
 	Config  *config.Endpoint
 	Spec    *route.Spec
 	Dialect dialect.Dialect
+	Scope   *connectors.Scope
 	// CommitTimeout is 0 if the driver limits each statement itself.
 	CommitTimeout time.Duration
 

@@ -44,7 +44,7 @@ func NewPostgres(cfg *config.Endpoint, site connectors.Site) (*Postgres, error) 
 		return nil, connectors.Permanent(fmt.Errorf("route %s: PostgreSQL: %w", spec.Name, err), "")
 	}
 
-	o := &Postgres{Output: Output{Config: cfg, Spec: spec, Dialect: dialect.Postgres}, tls: settings, sharing: cfg.Sharing(site)}
+	o := &Postgres{Output: Output{Config: cfg, Spec: spec, Dialect: dialect.Postgres, Scope: site.Env.Scope}, tls: settings, sharing: cfg.Sharing(site)}
 	o.hint = o.errorHint
 	timeout, silence := config.StatementTimeout, config.SilentTimeout
 	if cfg.Loads() {

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/typed/tabular"
 )
 
 // An output that fits its table to the records keeps the messages of each transaction until its commit. It alters
@@ -109,7 +110,7 @@ func (c *committer) planTable(ctx context.Context, target *encode.Target, txn *t
 	switch {
 	case c.state.isOpen: // a load has begun
 	case isCreator:
-		request.Freedom = create.MayRetype
+		request.Freedom, request.Surveyed = create.MayRetype, *tabular.GuessesFor(c.out.Scope, c.claim.Route, c.claim.Leg)
 	case cfg.Evolves():
 		request.Freedom = create.MayWiden
 	case !c.hasNotedTable:
