@@ -79,11 +79,18 @@ func (d *typedDecoder) open(file io.ReaderAt, size int64) error {
 		d.folders = newFolderFields(d.name, records.Table())
 	}
 
-	if what := d.folders.describe(); what != "" && d.claim.Log != nil && (d.assumed == nil || d.assumed.isNew(what)) {
-		d.claim.Log.Info("took fields from the folders of a file", "file", d.name, logging.Assumed, what)
+	d.note("took fields from the folders of a file", d.folders.describe())
+	if shapes, ok := records.(interface{ HasGeometry() bool }); ok && shapes.HasGeometry() {
+		d.note("a file has geometries", "geometries are read without their coordinate system (set it in the target, for example with ST_SetSRID)")
 	}
 
 	return nil
+}
+
+func (d *typedDecoder) note(event, what string) {
+	if what != "" && d.claim.Log != nil && (d.assumed == nil || d.assumed.isNew(what)) {
+		d.claim.Log.Info(event, "file", d.name, logging.Assumed, what)
+	}
 }
 
 func (d *typedDecoder) isOpen() bool { return d.records != nil }

@@ -12,9 +12,8 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/mqbridge/mqb/internal/typed/parquetwrite"
-
 	"github.com/mqbridge/mqb/internal/typed/arrowschema"
+	"github.com/mqbridge/mqb/internal/typed/parquetwrite"
 	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 )
 

@@ -1,6 +1,8 @@
 package parquetread
 
 import (
+	"slices"
+
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/mqbridge/mqb/internal/typed/arrowschema"
@@ -13,6 +15,7 @@ type writerMetadata struct {
 	arrowSchema, sparkSchema []byte
 	sparkVersion, sparkZone  string
 	isLegacy, isLegacyInt96  bool // see package sparkcalendar
+	isGeoParquet             bool
 }
 
 // writerType is what the metadata adds to the Parquet type of a leaf.
@@ -48,6 +51,7 @@ func (m *writerMetadata) readEntry(t *thriftReader) {
 		}
 	})
 
+	m.isGeoParquet = m.isGeoParquet || key == "geo"
 	m.isLegacy = m.isLegacy || sparkcalendar.MarksLegacy(key, m.sparkVersion)
 	m.isLegacyInt96 = m.isLegacyInt96 || sparkcalendar.MarksLegacyInt96(key, m.sparkVersion)
 }
@@ -66,6 +70,13 @@ func (f *footer) applyMetadata(memory *budget) {
 	}
 
 	f.applySparkCalendar()
+}
+
+// HasGeometry reports whether the file has shapes, whose coordinate system only the footer has.
+func (r *reader) HasGeometry() bool {
+	return r.footer.metadata.isGeoParquet || slices.ContainsFunc(r.footer.elements, func(e *element) bool {
+		return e.logical.kind == logicalGeometry || e.logical.kind == logicalGeography
+	})
 }
 
 func (e *element) isInteger() bool {

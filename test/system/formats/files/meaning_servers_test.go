@@ -3,6 +3,7 @@
 package files
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/test/harness"
@@ -45,5 +46,9 @@ func TestAppendingKeepsTheMeaningOfAFile(t *testing.T) {
 
 	for _, name := range []string{"interval", "time", "variant", "geometry"} {
 		s.copyFails(`"v" would get another type`, "in.csv", name+".parquet")
+	}
+
+	if out, err := s.copyCommand("geometry.parquet", "-").CombinedOutput(); err != nil || !strings.Contains(string(out), "coordinate system") {
+		t.Errorf("got %v, and no note in:\n%s", err, out)
 	}
 }
