@@ -51,6 +51,9 @@ func (w *work) besideDuckDB(ctx context.Context, title, in, name, compression st
 	again := ours
 	again.name = "mqb again (A/A)"
 	theirs := variant{name: (&duckDB{}).name(), bin: python, args: func() []string { return []string{script(parquetScript), "copy", in, out, compression} }}
+	if *before != "" {
+		theirs = variant{name: "mqb before", bin: filepath.Join(*before, "mqbctl"), args: ours.args}
+	}
 
 	digest := func(ctx context.Context) (rows int, sum string, err error) {
 		text, err := exec.CommandContext(ctx, python, script(parquetScript), "digest", out).CombinedOutput()
