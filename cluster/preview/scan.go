@@ -107,6 +107,7 @@ func (s *Scanner) Scan(ctx context.Context, partition connectors.Partition, take
 		if steps[i], err = stage.Open(ctx, claim); err != nil {
 			return err
 		}
+
 		defer steps[i].Close()
 	}
 
