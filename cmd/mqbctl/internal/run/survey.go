@@ -80,7 +80,7 @@ func partSettings(config any) (_ *tabular.Settings, hasFolders bool) {
 }
 
 func loadSurvey(path string) (first *container.FirstSchema, isPending bool, _ error) {
-	stored, err := os.ReadFile(path)
+	stored, err := os.ReadFile(path) // limited by storeSurvey, which wrote it from memory
 	if isPending = string(stored) == pendingSurvey; err == nil && !isPending {
 		err = json.Unmarshal(stored, &first)
 	}
