@@ -146,7 +146,10 @@ func (w *literalWriter) FindIDs(ctx context.Context, ids []string) (known []stri
 	for chunk := range slices.Chunk(ids, idsPerStatement) {
 		query := append(appendIDs([]byte("SELECT id FROM "+tx.InboxTable+" WHERE scope = "+scope+" AND id IN ("), "", chunk, "", w.sink.Dialect), ')')
 		var id string
-		if err := sqlrows.Query(ctx, w.conn, encode.ViewString(query)).Each([]any{&id}, func() { known = append(known, id) }); err != nil {
+		err := w.whileBusy(func() error { // the transaction was rolled back, so another writer may have the lock
+			return sqlrows.Query(ctx, w.conn, encode.ViewString(query)).Each([]any{&id}, func() { known = append(known, id) })
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
