@@ -44,7 +44,7 @@ soak-sqs:
 # Large files and random schemas beside other programs, and a bucket with a million objects.
 soak-files:
 	$(SOAK_TEST) ./test/system/differential -all
-	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) -skip TestFilesOfAllPrograms ./test/system/formats/...
+	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) -skip 'TestFilesOfAllPrograms|TestOrdinarySizes' ./test/system/formats/...
 	MQB_OBJECTS=1000000 $(SOAK_TEST) -run TestManyObjects ./connectors/objectstore
 
 # All types of Spark, pandas, polars and DuckDB, into PostgreSQL and into Parquet that all four read.
