@@ -21,7 +21,7 @@ type typedOutput struct {
 	leg  int // in the outputs of spec
 }
 
-// offerInputs lets outputs of Parquet and Avro see their whole input.
+// offerInputs lets new tables and outputs of Parquet and Avro see their whole input.
 func (l *LocalRun) offerInputs(ctx context.Context, list []catalog.Explanation) error {
 	for _, e := range list {
 		if !readsFiles(e.Spec.InputCapabilities()) {
@@ -29,11 +29,13 @@ func (l *LocalRun) offerInputs(ctx context.Context, list []catalog.Explanation) 
 		}
 
 		for i, leg := range e.Spec.Outputs() {
+			output := typedOutput{l, e.Spec, i}
+			output.surveyForTable(ctx)
+
 			if !leg.Endpoint.SinkCapabilities().Typed {
 				continue
 			}
 
-			output := typedOutput{l, e.Spec, i}
 			first, err := output.firstSchema(ctx)
 			if err != nil {
 				return err

@@ -188,7 +188,6 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 		return false, err
 	}
 
-	l.surveyForTables(ctx, list)
 	if err := l.offerInputs(ctx, list); err != nil {
 		return false, err
 	}

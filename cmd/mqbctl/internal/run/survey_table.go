@@ -4,22 +4,11 @@ import (
 	"context"
 	"strings"
 
-	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
-
-func (l *LocalRun) surveyForTables(ctx context.Context, list []catalog.Explanation) {
-	for _, e := range list {
-		for i := range e.Spec.Outputs() {
-			if readsFiles(e.Spec.InputCapabilities()) {
-				typedOutput{l, e.Spec, i}.surveyForTable(ctx)
-			}
-		}
-	}
-}
 
 // surveyForTable lets a new copy of CSV choose the types of one SQL table from all cells. It never fails, since
 // the output refuses a late text that would respell earlier cells.
