@@ -147,6 +147,9 @@ func TestAServerThatDiesAndComesBackLosesAndDoublesNothing(t *testing.T) {
 	server.Process().Kill()
 	_, err = in.read(reader, 1)
 	wantRetry(t, err, "route orders: nats: read p: connection closed")
+
+	// The sink has its own connection, and may need this write to notice the loss.
+	wantRetry(t, out.write(sink, "0", "1", "2"))
 	wantRetry(t, out.write(sink, "0", "1", "2"), "connect to "+server.URL())
 
 	server.Restart(t)
@@ -362,6 +365,9 @@ func TestAStreamThatLostItsEndIsAGap(t *testing.T) {
 	}
 
 	server.Process().Kill()
+	_, err = r.read(reader, 1)
+	wantRetry(t, err, "connection closed")
+
 	if err := errors.Join(os.RemoveAll(dataDir(server)), os.CopyFS(dataDir(server), os.DirFS(backup))); err != nil {
 		t.Fatal(err)
 	}
