@@ -101,11 +101,39 @@ func (r *streamReader) awaitEntry(ctx context.Context) (*streamEntry, error) {
 		}
 	}
 
+	silence := missingSilence
 	if r.claim.Spec.ExitOnEmpty {
-		return r.feed.nextWithin(ctx, endSilence)
+		silence = endSilence
+	}
+
+	if entry, err := r.feed.nextWithin(ctx, silence); entry != nil || err != nil {
+		return entry, err
+	}
+
+	if err := r.checkSilence(ctx); err != nil || r.gap != nil {
+		return nil, err
+	}
+
+	if r.claim.Spec.ExitOnEmpty && len(r.feed.arrived) == 0 {
+		return nil, nil
 	}
 
 	return r.feed.next(ctx)
+}
+
+// checkSilence finds out whether retention has stalled the consumer. The server deletes segments before it
+// notes where the stream starts. A consumer that needs one of them in between gets no more messages, and no error.
+func (r *streamReader) checkSilence(ctx context.Context) error {
+	if r.read.next == 0 {
+		return nil
+	}
+
+	first, err := r.feed.conn.firstOffset(ctx, r.config.Queue, missingSilence)
+	if err == nil && first > r.read.next+1 && len(r.feed.arrived) == 0 {
+		r.noteDeletedBefore(first)
+	}
+
+	return err
 }
 
 // resume checks the first message of a run, and returns it if it is unread.
@@ -131,6 +159,10 @@ func (r *streamReader) noteGap(format string, args ...any) {
 	r.gap = fmt.Errorf("%s: %w (to continue with its oldest message, run: mqbctl checkpoint reset %s)", fmt.Sprintf(format, args...), connectors.ErrGap, r.spec.Name)
 }
 
+func (r *streamReader) noteDeletedBefore(offset int64) {
+	r.noteGap("offsets %d to %d were deleted before they were read", r.read.next, offset-1)
+}
+
 // followsHole reports whether messages may be missing before the head. A running consumer finishes its
 // segment even if that is deleted, so it can lose only whole segments. A hole of one offset is none of them.
 func (r *streamReader) followsHole() bool {
@@ -154,7 +186,7 @@ func (r *streamReader) checkHole(ctx context.Context) error {
 		// Usually this is the server's entry at the start of a segment. Nothing shows whether it was a message.
 		r.noteGap("offset %d was deleted before it was read, and may have been a message", r.read.next)
 	default:
-		r.noteGap("offsets %d to %d were deleted before they were read", r.read.next, r.head.offset-1)
+		r.noteDeletedBefore(r.head.offset)
 	}
 
 	return nil

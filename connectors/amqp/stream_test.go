@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -154,6 +156,44 @@ func TestRetentionOfUnreadMessagesIsAGap(t *testing.T) {
 	}
 }
 
+// Retention deletes files first, and then moves the start of the stream. The test does only the first step.
+func TestAConsumerThatRetentionHasStalledReportsTheGap(t *testing.T) {
+	t.Parallel()
+	server := harness.RabbitMQ(t)
+	for _, isDrain := range []bool{true, false} {
+		queue := newQueue(t, server, amqp091.Table{"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 10_000})
+		stream := &shortStream{queue, newSource(t, "url: %q, queue: %s, prefetch_count: 1, stream: true", server.URL(), queue.name)}
+		stream.publishEach(t, 0, 10)
+
+		p := runs.NewPartition(t)
+		p.Claim.Spec.ExitOnEmpty = isDrain
+		reader := p.Open(stream.source)
+		_, _, err := readOne(p, reader)
+		must(t, err)
+
+		for _, kind := range []string{"*.index", "*.segment"} {
+			files, err := filepath.Glob(filepath.Join(server.Dir, "data/*/stream", "__"+queue.name+"_*", kind))
+			if len(files) < 10 {
+				t.Fatalf("the stream has the files %q (%v)", files, err)
+			}
+
+			for _, file := range files[:7] {
+				must(t, os.Remove(file))
+			}
+		}
+
+		for err == nil {
+			_, _, err = readOne(p, reader)
+		}
+
+		if !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "to 13 were deleted before they were read") {
+			t.Errorf("exit_on_empty: %t: %v", isDrain, err)
+		}
+
+		must(t, reader.Close())
+	}
+}
+
 // Hazard: a high first offset gave a run the record numbers of later runs.
 func TestAStreamThatIsTakenForAQueueNumbersItsRecordsByRun(t *testing.T) {
 	t.Parallel()
@@ -193,12 +233,17 @@ func TestRetentionOfReadMessagesStopsNoRunningReader(t *testing.T) {
 	}
 
 	// The offset after the position was the server's own entry. A resumed reader can't tell it from a message.
-	oldest := stream.awaitRetention(t, 4)
-	p.Claim.Record.Position = before[oldest]
-	resumed := p.Open(stream.source)
-	defer resumed.Close()
-	if got, _, err := readOne(p, resumed); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "may have been a message") {
-		t.Errorf("%.10s, %v", got, err)
+	// Retention runs in the background, so an attempt counts only if the oldest message is still there after it.
+	var err error
+	for tried, oldest := "", stream.awaitRetention(t, 4); tried != oldest; tried, oldest = oldest, stream.awaitRetention(t, 4) {
+		p.Claim.Record.Position = before[oldest]
+		resumed := p.Open(stream.source)
+		_, _, err = readOne(p, resumed)
+		must(t, resumed.Close())
+	}
+
+	if !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "may have been a message") {
+		t.Errorf("the resumed reader: %v", err)
 	}
 }
 
