@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -114,7 +115,7 @@ func TestWhatCannotBeAggregated(t *testing.T) {
 // A run is killed after it has stored the states, and before the output has the messages.
 func TestAMessageThatIsReadAgainCountsOnce(t *testing.T) {
 	t.Parallel()
-	for _, store := range []string{"memory://" + t.Name(), "sled://" + t.TempDir()} {
+	for _, store := range []string{"memory://" + rand.Text(), "sled://" + t.TempDir()} {
 		p := &partition{stage: stageOf(t, `aggregate: {store: "`+store+`", key: "${payload:k}", into: s, fields: {n: count}}`, "stop"), id: "p"}
 		other := &partition{stage: p.stage, id: "q"}
 		pass(t, p.open(t, 0), records(0, `{"k":1}`, `{"k":1}`), `{"k":1,"s":{"n":1}} {"k":1,"s":{"n":2}}`)
@@ -125,7 +126,7 @@ func TestAMessageThatIsReadAgainCountsOnce(t *testing.T) {
 
 func TestReadOnlyChangesNothing(t *testing.T) {
 	t.Parallel()
-	const config = `aggregate: {store: "memory://TestReadOnly", key: "${payload:k}", into: s, fields: {n: count}%s}`
+	config := `aggregate: {store: "memory://` + rand.Text() + `", key: "${payload:k}", into: s, fields: {n: count}%s}`
 	writer := &partition{stage: stageOf(t, fmt.Sprintf(config, ""), "stop"), id: "p"}
 	reader := &partition{stage: stageOf(t, fmt.Sprintf(config, ", read_only: true"), "stop"), id: "q"}
 	pass(t, writer.open(t, 0), records(0, `{"k":1}`), `{"k":1,"s":{"n":1}}`)

@@ -1,6 +1,7 @@
 package middleware_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -84,7 +85,7 @@ func pass(t *testing.T, m connectors.Middleware, b *message.Batch, want string) 
 
 func TestDuplicatesAreSkipped(t *testing.T) {
 	t.Parallel()
-	for _, store := range []string{`store: "memory://` + t.Name() + `"`, "sled_path: " + t.TempDir()} {
+	for _, store := range []string{`store: "memory://` + rand.Text() + `"`, "sled_path: " + t.TempDir()} {
 		p := &partition{stage: stageOf(t, `deduplication: {`+store+`, ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
 		m := p.run(t, 0)
 		b := records(0, `{"id":1}`, `{"id":2}`, `{"id":1}`)
@@ -100,7 +101,7 @@ func TestDuplicatesAreSkipped(t *testing.T) {
 // dropped as a duplicate of itself when it came again.
 func TestAMessageThatIsReadAgainPasses(t *testing.T) {
 	t.Parallel()
-	p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+t.Name()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
+	p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+rand.Text()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
 	first := p.run(t, 0)
 	pass(t, first, records(0, `{"id":1}`, `{"id":2}`, `{"id":3}`), `{"id":1} {"id":2} {"id":3}`)
 	if err := first.Settle(t.Context(), after(1)); err != nil {
@@ -117,7 +118,7 @@ func TestAMessageThatIsReadAgainPasses(t *testing.T) {
 // confirmed.
 func TestACommittedPositionConfirmsTheKeys(t *testing.T) {
 	t.Parallel()
-	stage := stageOf(t, `deduplication: {store: "memory://`+t.Name()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop")
+	stage := stageOf(t, `deduplication: {store: "memory://`+rand.Text()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop")
 	p, other := &partition{stage: stage, id: "p"}, &partition{stage: stage, id: "q"}
 	pass(t, p.run(t, 0), records(0, `{"id":1}`, `{"id":2}`), `{"id":1} {"id":2}`)
 	p.run(t, 1)
@@ -129,7 +130,7 @@ func TestACommittedPositionConfirmsTheKeys(t *testing.T) {
 func TestADuplicateWaitsForTheMessageInAnotherPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		stage := stageOf(t, `deduplication: {store: "memory://`+t.Name()+`", ttl_seconds: 3600, key: "${payload:id}"}`, "stop")
+		stage := stageOf(t, `deduplication: {store: "memory://`+rand.Text()+`", ttl_seconds: 3600, key: "${payload:id}"}`, "stop")
 		p, other := &partition{stage: stage, id: "p"}, &partition{stage: stage, id: "q"}
 		m := p.run(t, 0)
 		pass(t, m, records(0, `{"id":1}`), `{"id":1}`)
@@ -159,7 +160,7 @@ func TestAKeyWithAMissingPartIsAnError(t *testing.T) {
 	t.Parallel()
 	const config = `deduplication: {store: "memory://%s", ttl_seconds: 60, key: "${payload:tenant}-${payload:id}"%s}`
 	for onError, want := range map[string]string{"drop": "[1 3]", "stop": "[1]"} {
-		p := &partition{stage: stageOf(t, fmt.Sprintf(config, t.Name()+onError, ""), onError), id: "p"}
+		p := &partition{stage: stageOf(t, fmt.Sprintf(config, rand.Text(), ""), onError), id: "p"}
 		m := p.run(t, 0)
 		b := records(0, `{"tenant":"a","id":1}`, `{"tenant":"a"}`, `{"tenant":"a","id":1}`, `{"tenant":"a"}`, `{"tenant":"a","id":2}`)
 		err := m.Process(t.Context(), b)
@@ -182,7 +183,7 @@ func TestAKeyWithAMissingPartIsAnError(t *testing.T) {
 		}
 	}
 
-	p := &partition{stage: stageOf(t, fmt.Sprintf(config, t.Name(), ", on_missing_key: message_id"), "stop"), id: "p"}
+	p := &partition{stage: stageOf(t, fmt.Sprintf(config, rand.Text(), ", on_missing_key: message_id"), "stop"), id: "p"}
 	b := records(0, `{"tenant":"a"}`, `{"tenant":"a"}`, `{"tenant":"a"}`)
 	b.PutMeta(1, route.MessageIDKey, []byte("m"))
 	b.PutMeta(2, route.MessageIDKey, []byte("m"))
@@ -192,7 +193,7 @@ func TestAKeyWithAMissingPartIsAnError(t *testing.T) {
 func TestKeysExpire(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+t.Name()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
+		p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+rand.Text()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
 		m := p.run(t, 0)
 		pass(t, m, records(0, `{"id":1}`), `{"id":1}`)
 		time.Sleep(59 * time.Second)
@@ -205,7 +206,7 @@ func TestKeysExpire(t *testing.T) {
 // A frozen run that wakes up after its partition has moved takes no keys.
 func TestAnOlderRunTakesNoKeysFromANewerOne(t *testing.T) {
 	t.Parallel()
-	p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+t.Name()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
+	p := &partition{stage: stageOf(t, `deduplication: {store: "memory://`+rand.Text()+`", ttl_seconds: 60, key: "${payload:id}"}`, "stop"), id: "p"}
 	old := p.run(t, 0)
 	pass(t, p.run(t, 0), records(0, `{"id":1}`), `{"id":1}`)
 	if err := old.Process(t.Context(), records(0, `{"id":1}`)); connectors.Classify(err) != connectors.ClassSuspect {

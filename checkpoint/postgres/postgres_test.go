@@ -5,6 +5,7 @@ package postgres_test
 import (
 	"context"
 	"errors"
+	"path"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -64,7 +65,7 @@ func TestTableOfAnAdministratorInItsOwnSchema(t *testing.T) {
 	}
 
 	_ = s.Close()
-	role := "limited_" + url[len(url)-2:]
+	role := "limited_" + path.Base(url)
 	harness.PostgresExec(t, url, `CREATE ROLE `+role+` LOGIN; CREATE SCHEMA ops;
 		ALTER TABLE "Mixed Case" SET SCHEMA ops; GRANT USAGE ON SCHEMA ops TO `+role+`;
 		GRANT SELECT, INSERT, UPDATE ON ops."Mixed Case" TO `+role)

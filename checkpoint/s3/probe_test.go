@@ -5,6 +5,7 @@ package s3_test
 import (
 	"bytes"
 	"crypto/md5"
+	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -132,7 +133,7 @@ func TestProbeThatCannotReachTheStoreIsNoVerdict(t *testing.T) {
 				answer(w, status, code)
 			}))
 			t.Cleanup(srv.Close)
-			s, err := s3.Open(t.Context(), harness.S3URL(srv.URL, "bucket"))
+			s, err := s3.Open(t.Context(), unprobedURL(srv))
 			var unsafe *s3.UnsafeError
 			if err == nil || errors.As(err, &unsafe) {
 				t.Fatalf("%v, %v", s, err)
@@ -168,7 +169,12 @@ func newBucket(seen func(*http.Request), f fault) *bucket {
 func (b *bucket) serve(t *testing.T) string {
 	srv := httptest.NewServer(b)
 	t.Cleanup(srv.Close)
-	return harness.S3URL(srv.URL, "bucket")
+	return unprobedURL(srv)
+}
+
+// unprobedURL names a new bucket. The process remembers which stores have passed, and a later server can get the same port.
+func unprobedURL(srv *httptest.Server) string {
+	return harness.S3URL(srv.URL, strings.ToLower(rand.Text()))
 }
 
 func (b *bucket) upgrade() {

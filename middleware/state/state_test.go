@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // stores returns the URL of a new store of each kind.
 func stores(t *testing.T) map[string]func(t *testing.T) string {
 	return map[string]func(t *testing.T) string{
-		"memory":   func(t *testing.T) string { return "memory://" + t.Name() },
+		"memory":   func(*testing.T) string { return "memory://" + rand.Text() },
 		"sled":     func(t *testing.T) string { return "sled://" + t.TempDir() + "/keys?durable=true" },
 		"sqlite":   func(t *testing.T) string { return "sqlite://" + t.TempDir() + "/keys.db" },
 		"postgres": func(t *testing.T) string { return harness.Postgres(t).NewDatabase(t) },
