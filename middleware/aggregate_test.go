@@ -11,13 +11,10 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-var stores int
-
 // aggregated returns what a new aggregate makes of payloads.
 func aggregated(t *testing.T, config string, payloads ...string) (*message.Batch, error) {
 	t.Helper()
-	stores++
-	p := &partition{stage: stageOf(t, fmt.Sprintf(`aggregate: {store: "memory://aggregate-%d", `, stores)+`key: "${payload:k}", into: s, `+config+`}`, "stop"), id: "p"}
+	p := &partition{stage: stageOf(t, `aggregate: {store: "memory://`+rand.Text()+`", key: "${payload:k}", into: s, `+config+`}`, "stop"), id: "p"}
 	b := records(0, payloads...)
 	return b, p.open(t, 0).Process(t.Context(), b)
 }
