@@ -157,6 +157,7 @@ func TestRetentionOfUnreadMessagesIsAGap(t *testing.T) {
 }
 
 // Retention deletes files first, and then moves the start of the stream. The test does only the first step.
+// Its stream has no size limit, since real retention would do the second one.
 func TestAConsumerThatRetentionHasStalledReportsTheGap(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)
