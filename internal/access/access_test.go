@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -273,6 +274,30 @@ func TestFileParametersThatDriversReadDifferentlyAreRefused(t *testing.T) {
 	} {
 		if err := r.CheckURL("postgres://u?" + query); !access.IsDenied(err) || !strings.Contains(err.Error(), "ambiguous") {
 			t.Errorf("%s: %v", query, err)
+		}
+	}
+}
+
+// Hazard: the next owner of a partition removes a spool while the old owner is creating it. The old
+// owner then reports a missing file instead of the takeover.
+func TestANewFileIsOpenThoughItIsRemovedAtOnce(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "spool")
+	var remover sync.WaitGroup
+	t.Cleanup(remover.Wait)
+	remover.Go(func() {
+		for t.Context().Err() == nil {
+			_ = os.Remove(path)
+		}
+	})
+
+	for _, r := range []*access.Rules{nil, rules(t, access.Options{FileRoots: []string{dir}})} {
+		for range 2000 {
+			file, err := r.CreateFile(path, os.O_RDWR|os.O_EXCL, 0o600)
+			must(t, err)
+			must(t, file.Close())
+			_ = os.Remove(path)
 		}
 	}
 }

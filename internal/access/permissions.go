@@ -8,29 +8,36 @@ import (
 )
 
 // CreateFile is OpenFile with os.O_CREATE, but a new file gets all of perm, whatever the umask is.
-// An existing file keeps its permissions.
+// An existing file keeps its permissions. With os.O_EXCL, the file is opened in the step that
+// creates it, so the call succeeds even if another process removes it at once.
 func (r *Rules) CreateFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
-	if _, err := os.Stat(name); errors.Is(err, fs.ErrNotExist) {
-		dir, rel, err := r.openTree(name)
-		if err != nil {
-			return nil, err
-		}
-		defer dir.Close()
-
-		if err := createEmpty(dir, rel, flag&os.O_EXCL, perm); err != nil {
-			return nil, err
-		}
-
-		return r.OpenFile(name, flag&^(os.O_CREATE|os.O_EXCL), 0)
+	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+		return r.OpenFile(name, flag|os.O_CREATE, perm)
 	}
 
-	return r.OpenFile(name, flag|os.O_CREATE, perm)
+	dir, rel, err := r.openTree(name)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
+	file, err := createFile(dir, rel, flag, perm)
+	if err != nil || flag&os.O_EXCL != 0 {
+		return file, err
+	}
+
+	// Another process may have put something there meanwhile, which OpenFile must check.
+	if err := file.Close(); err != nil {
+		return nil, err
+	}
+
+	return r.OpenFile(name, flag&^os.O_CREATE, 0)
 }
 
-func createEmpty(dir fileTree, name string, flag int, perm fs.FileMode) error {
-	file, err := dir.OpenFile(name, flag|os.O_WRONLY|os.O_CREATE, perm)
+func createFile(dir fileTree, name string, flag int, perm fs.FileMode) (*os.File, error) {
+	file, err := dir.OpenFile(name, flag&^os.O_TRUNC|os.O_CREATE, perm)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	info, err := file.Stat()
@@ -38,7 +45,11 @@ func createEmpty(dir fileTree, name string, flag int, perm fs.FileMode) error {
 		err = file.Chmod(info.Mode() | perm)
 	}
 
-	return errors.Join(err, file.Close())
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+
+	return file, nil
 }
 
 // CreateDirectory is MkdirAll, but new directories get all of perm, whatever the umask is. Existing
