@@ -108,8 +108,8 @@ func (o *Owners) Acquire(ctx context.Context, req AcquireRequest) (Owned, error)
 }
 
 func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, again bool, err error) {
-	held := o.session.held.Load()
-	if !o.session.isAlive(held) {
+	held, isAlive := o.session.currentLease()
+	if !isAlive {
 		return Owned{}, false, ErrGateClosed
 	}
 

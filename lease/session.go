@@ -97,6 +97,8 @@ type heldLease struct {
 	deadline time.Duration
 }
 
+func (h *heldLease) isAliveAt(now time.Duration) bool { return h.id != 0 && now < h.deadline }
+
 // NewSession returns a session. Its gate is closed until Run has a lease.
 func NewSession(coordinator Coordinator, options SessionOptions) (*Session, error) {
 	if err := options.defaults(); err != nil {
@@ -112,7 +114,7 @@ func NewSession(coordinator Coordinator, options SessionOptions) (*Session, erro
 // clock at each call. So a process that wakes up finds the gate closed, even before any
 // timer has run.
 func (s *Session) Gate() error {
-	if held := s.held.Load(); s.isAlive(held) || hook.Disabled("gate") {
+	if _, isAlive := s.currentLease(); isAlive || hook.Disabled("gate") {
 		return nil
 	}
 
@@ -123,15 +125,19 @@ func (s *Session) Gate() error {
 // closed after the lease was replaced, since the run's ownership ended with the old
 // lease.
 func (s *Session) GateOf(generation uint64) error {
-	if held := s.held.Load(); held.generation == generation && s.isAlive(held) || hook.Disabled("gate") {
+	if held, isAlive := s.currentLease(); held.generation == generation && isAlive || hook.Disabled("gate") {
 		return nil
 	}
 
 	return ErrGateClosed
 }
 
-func (s *Session) isAlive(held *heldLease) bool {
-	return held.id != 0 && s.options.Now() < held.deadline
+// currentLease reads the clock before the lease. In the other order, a slow caller could find
+// a lease expired that was renewed in time, and would wait for a signal that never comes.
+func (s *Session) currentLease() (held *heldLease, isAlive bool) {
+	now := s.options.Now()
+	held = s.held.Load()
+	return held, held.isAliveAt(now)
 }
 
 // Lease returns the current lease, 0 before the first. The lease may have ended: see
@@ -340,9 +346,13 @@ func (s *Session) setLease(next *heldLease) {
 		return
 	}
 
-	fresh := s.held.Load().generation != next.generation
-	s.held.Store(next)
-	s.updateGate(fresh)
+	previous := s.held.Swap(next)
+	if s.gateOpen && !previous.isAliveAt(s.options.Now()) {
+		// The timer is late, but callers of Gate may have found the gate closed and wait for it.
+		s.changed.Notify()
+	}
+
+	s.updateGate(previous.generation != next.generation)
 }
 
 // updateGate signals if the gate opened or closed, and starts the timer for its next
@@ -350,7 +360,7 @@ func (s *Session) setLease(next *heldLease) {
 func (s *Session) updateGate(fresh bool) {
 	held := s.held.Load()
 	now := s.options.Now()
-	open := held.id != 0 && now < held.deadline
+	open := held.isAliveAt(now)
 	if open != s.gateOpen || fresh {
 		switch {
 		case open && fresh:

@@ -114,6 +114,24 @@ func TestGateOpensStaysOpenAndClosesBeforeTheLeaseCanEnd(t *testing.T) {
 	})
 }
 
+// Hazard: a partition finds the gate closed and waits, but the lease is renewed before the timer has announced the closing.
+func TestAGateThatOnlyTheClockClosedAnnouncesItsOpening(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		defer r.end(t)
+		changed := r.Changed()
+		r.jump.Store(int64(2400 * time.Millisecond))
+		if r.Gate() == nil {
+			t.Fatal("the gate is open after its deadline")
+		}
+
+		time.Sleep(time.Minute)
+		if err := r.Gate(); err != nil || !fired(changed) {
+			t.Fatalf("gate: %v, announced: %v", err, fired(changed))
+		}
+	})
+}
+
 func TestAProcessThatWakesFindsTheGateClosedBeforeAnyTimerRan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, nil)

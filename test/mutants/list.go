@@ -84,7 +84,7 @@ var mutants = []mutant{
 
 	// Ownership.
 	{"the gate reads the clock", "lease/session.go",
-		`return held.id != 0 && s.options.Now() < held.deadline`, `return held.id != 0`,
+		`return held, held.isAliveAt(now)`, `return held, held.isAliveAt(min(now, 0))`,
 		"lease", "TestAProcessThatWakesFindsTheGateClosedBeforeAnyTimerRan"},
 	{"the gate is anchored before the keepalive", "lease/session.go",
 		`s.setLease(&heldLease{id: id, generation: held.generation, deadline: s.gateDeadline(sent)})`,
