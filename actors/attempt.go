@@ -167,6 +167,12 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 	a.log = a.log.With("epoch", a.owned.Epoch)
 	a.view.setState(lease.StateClaiming)
 	err := a.claimAndRun(ctx, opening, gate, out)
+	if closed := gate(); closed != nil {
+		// After a freeze, the run can fail before watchGate wakes, for example on a spool
+		// that the next owner has removed. That is no fault of the route.
+		cancel(closed)
+	}
+
 	var panicked *pipeline.PanicError
 	switch {
 	case err == nil || errors.Is(err, checkpoint.ErrFenced) || errors.As(err, &panicked):

@@ -49,6 +49,7 @@ type bench struct {
 	routes  map[string]Route
 	want    []Desired
 	fault   atomic.Pointer[func(ctx context.Context, batch *message.Batch) error]
+	frozen  atomic.Int64 // nanoseconds by which the clock of the lease has jumped
 }
 
 type faultConfig struct{}
@@ -76,8 +77,9 @@ func setup(t *testing.T, timing Timing, more ...func([]connectors.Type) []connec
 			}), nil
 		},
 	}})
+	now := func() time.Duration { return lease.Boottime() + time.Duration(b.frozen.Load()) }
 	var err error
-	b.session, err = lease.NewSession(b.c, lease.SessionOptions{TTL: 2 * time.Second, Log: log, Register: func(ctx context.Context, id lease.LeaseID) error {
+	b.session, err = lease.NewSession(b.c, lease.SessionOptions{TTL: 2 * time.Second, Now: now, Log: log, Register: func(ctx context.Context, id lease.LeaseID) error {
 		_, err := b.c.Txn(ctx, nil, []lease.Op{lease.PutLeased(b.keys.Node("n1"), lease.Encode(lease.Node{Name: "n1", Instance: "i1"}), id)})
 		return err
 	}})

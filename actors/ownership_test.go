@@ -246,6 +246,37 @@ func TestSuspendedIsShownUntilTheGateOpens(t *testing.T) {
 	}
 }
 
+// A node that wakes can fail on what its successor has removed, before anything tells it that its gate is closed.
+func TestAnErrorAfterAFreezeIsALostOwnership(t *testing.T) {
+	var b *bench
+	var open, bad atomic.Int64
+	freezeOnce := func(*route.Spec) error {
+		if b.frozen.Load() != 0 {
+			return nil
+		}
+
+		b.c.SetAvailable(false)
+		b.frozen.Store(int64(time.Minute))
+		return connectors.Connection(os.ErrNotExist)
+	}
+
+	files := file.Type()
+	files.NewSink = func(config any, site connectors.Site) (connectors.Sink, error) {
+		sink, err := file.Type().NewSink(config, site)
+		return shySink{Sink: sink, spec: site.Spec, open: &open, bad: &bad, fail: freezeOnce}, err
+	}
+
+	b = setup(t, Timing{Backoff: time.Hour, BackoffMax: time.Hour}, func([]connectors.Type) []connectors.Type { return []connectors.Type{files} })
+	b.route("r", 100, "")
+	status := b.await("r", "stopped", func(p lease.PartitionStatus) bool { return p.State == lease.StateSuspended || p.Error != "" })
+	b.c.SetAvailable(true)
+	if status.State != lease.StateSuspended {
+		t.Fatalf("shown as %s: %s", status.State, status.Error)
+	}
+
+	b.state("r", lease.StateDone)
+}
+
 // Between a panic and the next attempt nothing runs, and the status must show that.
 func TestBackingOffAfterAPanicIsNotShownAsRunning(t *testing.T) {
 	b := setup(t, Timing{Backoff: time.Hour, BackoffMax: time.Hour})
