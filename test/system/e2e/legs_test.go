@@ -32,7 +32,19 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	harness.PostgresExec(t, url, "CREATE TABLE orders (id bigint, note text)")
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1", "n2", "n3")
-	in := fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
+
+	// The input grows before each fault, so that the route can't finish ahead of a slow test.
+	in, written := fleettest.CSV(t, f.Dir, "in.csv", 1, 0), 0
+	growTo := func(n int) {
+		var lines strings.Builder
+		for ; written < n; written++ {
+			fmt.Fprintf(&lines, "%d,\"row, %d\"\n", written+1, written)
+		}
+
+		fleettest.Must(t, appendTo(in, lines.String()))
+	}
+	growTo(4000)
+
 	service := &counter{requests: map[string]int{}}
 	server := httptest.NewServer(service)
 	defer server.Close()
@@ -56,33 +68,39 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	slow := parts("slow", ", middlewares: [{limiter: {messages_per_second: 700}}]")
 	fleettest.Apply(t, f, spec(parts("archive", ""), slow))
 
-	awaitRecord := func(n int) string {
+	awaitRecord := func(n int) (last fleet.Lease) {
 		t.Helper()
-		owner := ""
 		fleettest.Must(t, f.Until(t.Context(), time.Minute, fmt.Sprintf("record %d is written", n), func(l fleet.Leases) bool {
-			if len(l) != 1 || l[0].State != "running" {
+			if l.Count("running", "")+l.Count("done", "") != 1 {
 				return false
 			}
 
-			at, _ := strconv.Atoi(l[0].Position)
-			owner = l[0].Owner
+			last = l[0]
+			at, _ := strconv.Atoi(last.Position)
 			return at >= n
 		}))
-		return owner
+		return last
 	}
-	killed := awaitRecord(1500)
+	killed := awaitRecord(500).Owner
 	f.Kill(killed)
-	frozen := awaitRecord(3000)
+	fleettest.Must(t, f.MovedFrom(t.Context(), killed, 1))
 	fleettest.Must(t, f.Start(killed)) // two of three nodes must live
 	fleettest.Must(t, f.Voters(t.Context(), 3))
+
+	growTo(8000)
+	frozen := awaitRecord(4500).Owner
 	f.Freeze(frozen)
 	fleettest.Must(t, f.MovedFrom(t.Context(), frozen, 1))
-	awaitRecord(4500)
 	f.Thaw(frozen)
 
-	awaitRecord(6000)
+	growTo(11500)
+	epoch := awaitRecord(8100).Epoch
 	fleettest.Apply(t, f, spec(parts("renamed", ""), slow, parts("late", "")))
-	fleettest.Must(t, f.Until(t.Context(), 2*time.Minute, "the route is done", func(l fleet.Leases) bool { return l.Count("done", "") == 1 }))
+	fleettest.Must(t, f.Until(t.Context(), time.Minute, "the changed route runs", func(l fleet.Leases) bool { return len(l) == 1 && l[0].Epoch > epoch }))
+
+	growTo(rows)
+	awaitRecord(rows)
+	fleettest.Done(t, f, 1, time.Minute)
 
 	fleettest.CheckParts(t, out("slow"), rows)
 	if got := harness.PostgresValue[string](t, url, "SELECT count(*) || ' rows, ' || count(DISTINCT id) || ' ids' FROM orders"); got != fmt.Sprintf("%d rows, %d ids", rows, rows) {
@@ -97,7 +115,7 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	service.mu.Unlock()
 	until := checkRange(t, out("archive"), rows)
 	for _, name := range []string{"renamed", "late"} {
-		if from := rows - checkRange(t, out(name), rows); from > until || from < 4000 {
+		if from := rows - checkRange(t, out(name), rows); from > until || from < 4000 || from == rows {
 			t.Errorf("%s begins at record %d, and the output that it replaces ended at %d", name, from, until)
 		}
 	}
