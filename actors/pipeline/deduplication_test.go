@@ -31,7 +31,7 @@ func TestEachKeyIsWrittenOnceWhateverKillsTheRuns(t *testing.T) {
 						{world: w, id: "p", r: rand.New(rand.NewPCG(seed, 0))},
 						{world: newWorld(t), id: "q", r: rand.New(rand.NewPCG(seed, 1))},
 					}
-					stage := deduplicationStage(t, fmt.Sprint(kind, seed))
+					stage := deduplicationStage(t)
 					written := map[int64]int{}
 					var wg sync.WaitGroup
 					for _, p := range partitions {
@@ -57,8 +57,9 @@ func TestEachKeyIsWrittenOnceWhateverKillsTheRuns(t *testing.T) {
 	}
 }
 
-func deduplicationStage(t *testing.T, store string) connectors.Stage {
+func deduplicationStage(t *testing.T) connectors.Stage {
 	t.Helper()
+	store := fmt.Sprint("keys", rand.Uint64()) // a memory store lives as long as the process
 	registry := connectors.NewRegistry([]connectors.Type{static.Type(), null.Type()}, middleware.Types())
 	spec, err := route.DecodeRoute("r", "input: {static: x, middlewares: [{deduplication: {store: \"memory://"+store+"\", ttl_seconds: 86400, key: \"${metadata:key}\"}}]}\n", registry)
 	if err != nil {
@@ -146,7 +147,7 @@ func TestNoKeyOfAQueueIsLostWhateverKillsTheRuns(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(100) {
 		bubbleOf(t, func(t *testing.T, w *world) {
-			stage, q := deduplicationStage(t, fmt.Sprint("queue", seed)), &sharedQueue{}
+			stage, q := deduplicationStage(t), &sharedQueue{}
 			for n := range 2 * keyCount {
 				q.waiting = append(q.waiting, n%keyCount)
 			}
