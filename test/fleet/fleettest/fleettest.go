@@ -132,13 +132,26 @@ func Write(t testing.TB, dir, name, text string) string {
 // CSV writes a file of rows with the ids from first on.
 func CSV(t testing.TB, dir, name string, first, rows int) string {
 	t.Helper()
+	return Write(t, dir, name, "id,note\n"+csvRows(first, rows))
+}
+
+// GrowCSV appends rows to a file that CSV has written. A test uses it before a step that needs
+// unread input, since a paced route can reach its end ahead of a slow test.
+func GrowCSV(t testing.TB, path string, first, rows int) {
+	t.Helper()
+	file, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0)
+	Must(t, err)
+	_, err = file.WriteString(csvRows(first, rows))
+	Must(t, errors.Join(err, file.Close()))
+}
+
+func csvRows(first, rows int) string {
 	var b strings.Builder
-	b.WriteString("id,note\n")
 	for i := range rows {
 		fmt.Fprintf(&b, "%d,\"row, %d\"\n", first+i, i)
 	}
 
-	return Write(t, dir, name, b.String())
+	return b.String()
 }
 
 // Parts is a route from CSV files to parts. Extra lines go below the route.

@@ -32,19 +32,7 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	harness.PostgresExec(t, url, "CREATE TABLE orders (id bigint, note text)")
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1", "n2", "n3")
-
-	// The input grows before each fault, so that the route can't finish ahead of a slow test.
-	in, written := fleettest.CSV(t, f.Dir, "in.csv", 1, 0), 0
-	growTo := func(n int) {
-		var lines strings.Builder
-		for ; written < n; written++ {
-			fmt.Fprintf(&lines, "%d,\"row, %d\"\n", written+1, written)
-		}
-
-		fleettest.Must(t, appendTo(in, lines.String()))
-	}
-	growTo(4000)
-
+	in := fleettest.CSV(t, f.Dir, "in.csv", 1, 4000)
 	service := &counter{requests: map[string]int{}}
 	server := httptest.NewServer(service)
 	defer server.Close()
@@ -87,18 +75,18 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	fleettest.Must(t, f.Start(killed)) // two of three nodes must live
 	fleettest.Must(t, f.Voters(t.Context(), 3))
 
-	growTo(8000)
+	fleettest.GrowCSV(t, in, 4001, 4000)
 	frozen := awaitRecord(4500).Owner
 	f.Freeze(frozen)
 	fleettest.Must(t, f.MovedFrom(t.Context(), frozen, 1))
 	f.Thaw(frozen)
 
-	growTo(11500)
+	fleettest.GrowCSV(t, in, 8001, 3500)
 	epoch := awaitRecord(8100).Epoch
 	fleettest.Apply(t, f, spec(parts("renamed", ""), slow, parts("late", "")))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "the changed route runs", func(l fleet.Leases) bool { return len(l) == 1 && l[0].Epoch > epoch }))
 
-	growTo(rows)
+	fleettest.GrowCSV(t, in, 11501, rows-11500)
 	awaitRecord(rows)
 	fleettest.Done(t, f, 1, time.Minute)
 

@@ -79,7 +79,7 @@ func TestOperatorPlacesExcludesMovesAndPauses(t *testing.T) {
 	}
 
 	fleettest.Members(t, f, 3)
-	const rows = 3000
+	const rows = 36_000 // three minutes, until the last step lifts the limit
 	in, out := filepath.Join(csvFiles(t, f, 0, 4, rows), "*.csv"), filepath.Join(f.Dir, "out")
 	route := func(placement string) string {
 		return fleettest.Paced(fleettest.Parts("r", in, out, "batch_size: 20", "roll: {age: 200ms}", "placement: "+placement), 200)

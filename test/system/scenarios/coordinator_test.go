@@ -117,7 +117,7 @@ func TestCoordinatorRestoredFromAnOlderBackup(t *testing.T) {
 	// further epochs, and restores the copy.
 	begin := func(t *testing.T, more ...string) (cluster *fleet.Fleet, out string, epoch uint64) {
 		cluster = fleettest.New(t, fleettest.Hooks)
-		in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, rows)
+		in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, rows/3)
 		out = filepath.Join(cluster.Dir, "out")
 		fleettest.Start(t, cluster, "n1")
 		spec := fleettest.Parts("r", in, out, append(more, "batch_size: 50", "roll: {age: 300ms}")...)
@@ -126,7 +126,8 @@ func TestCoordinatorRestoredFromAnOlderBackup(t *testing.T) {
 		stop(t, cluster, "n1")
 		data, backup := filepath.Join(cluster.Dir, "n1"), filepath.Join(cluster.Dir, "backup")
 		fleettest.Must(t, os.CopyFS(backup, os.DirFS(data)))
-		for range 2 { // each with an epoch that the copy does not know
+		for round := range 2 { // each with an epoch that the copy does not know
+			fleettest.GrowCSV(t, in, 1+(round+1)*rows/3, rows/3)
 			parts := partsIn(t, out)
 			fleettest.Start(t, cluster, "n1")
 			fleettest.AwaitParts(t, out, parts+1)

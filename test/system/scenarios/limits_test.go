@@ -27,7 +27,7 @@ func doubled(t *testing.T, dir string, rows int64) {
 // shows this, so the partition stops instead of writing records twice.
 func TestStoreThatFellBackToAnOlderCopyStopsThePartition(t *testing.T) {
 	t.Parallel()
-	const rows = 3000
+	const rows = 54_000 // three minutes
 	cluster := fleettest.New(t, fleettest.Hooks)
 	fleettest.Start(t, cluster, "n1")
 	in, out := fleettest.CSV(t, cluster.Dir, "in.csv", 1, rows), filepath.Join(cluster.Dir, "out")

@@ -91,11 +91,12 @@ func TestOwnerCutOffFromItsOutputKeepsTriesGivesUpAndGoesOn(t *testing.T) {
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
 	fleettest.Start(t, cluster, "n1")
-	in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, zombieRows)
+	in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, zombieRows-100)
 	fleettest.Apply(t, cluster, fleettest.Paced(intoPostgres("r", in, db)+"    give_up_after: 12s\n", zombieRate))
 	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "rows are written", func(fleet.Leases) bool { return rowsIn(t, db) > 0 }))
 	cut := time.Now()
 	pg.Kill()
+	fleettest.GrowCSV(t, in, zombieRows-99, 100)
 	state := func(within time.Duration, state, owner string) {
 		t.Helper()
 		fleettest.Must(t, cluster.Until(t.Context(), within, "the partition is "+state, func(leases fleet.Leases) bool {
