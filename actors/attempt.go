@@ -169,7 +169,7 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 	err := a.claimAndRun(ctx, opening, gate, out)
 	if closed := gate(); closed != nil {
 		// After a freeze, the run can fail before watchGate wakes, for example on a spool
-		// that the next owner has removed. That is no fault of the route.
+		// that the next owner has removed. The route itself hasn't failed.
 		cancel(closed)
 	}
 
