@@ -12,15 +12,16 @@ import (
 
 // Codes of the server's errors.
 const (
-	CodeUnauthorized   = 13
-	CodeAuthentication = 18
-	CodeNoNamespace    = 26
-	CodeNoIndex        = 27
-	codeInvalid        = 121
-	CodeNotReplicated  = 123
-	CodeStreamFatal    = 280
-	CodeHistoryLost    = 286
-	CodeDuplicateKey   = 11000
+	CodeUnauthorized    = 13
+	CodeAuthentication  = 18
+	CodeNoNamespace     = 26
+	CodeNoIndex         = 27
+	CodeEquivalentIndex = 85
+	codeInvalid         = 121
+	CodeNotReplicated   = 123
+	CodeStreamFatal     = 280
+	CodeHistoryLost     = 286
+	CodeDuplicateKey    = 11000
 )
 
 // unindexableCodes mean that an index can't hold a document.

@@ -129,6 +129,47 @@ func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {
 	}
 }
 
+func TestMongoCopiesAUniqueIndexBesideItsPlainTwin(t *testing.T) {
+	p := newMongoPair(t)
+	twins := []struct{ collection, plain, unique string }{
+		{"same", `"key": {"a": 1}`, `"key": {"a": 1}`},
+		{"hidden", `"key": {"a": 1}, "hidden": true`, `"key": {"a": 1}`},
+		{"spelled", `"key": {"a": 1.0}, "sparse": false`, `"key": {"a": 1}`},
+		{"filtered", `"key": {"a": 1}, "partialFilterExpression": {"n": 1, "m": 2}`, `"key": {"a": 1}, "partialFilterExpression": {"m": 2, "n": {"$eq": 1}}`},
+	}
+
+	// The server has another way to build the indexes of an empty collection.
+	var names []string
+	for _, twin := range twins {
+		for _, name := range []string{twin.collection, twin.collection + "_empty"} {
+			names = append(names, name)
+			p.command(fmt.Sprintf(`{"createIndexes": %q, "indexes": [{"name": "plain", %s}, {"name": "strict", "unique": true, %s}, {"name": "third", "key": {"b": 1}}]}`,
+				name, twin.plain, twin.unique))
+		}
+
+		p.command(`{"insert": "` + twin.collection + `", "documents": [{"a": 1}]}`)
+	}
+
+	p.drain()
+	for _, name := range names {
+		copied := fmt.Sprint(p.indexes(p.target, name))
+		wantText(t, copied, `{"a"`, "third")
+		if strings.Contains(copied, "hidden") || strings.Contains(copied, "unique") {
+			t.Errorf("the copy of %s has %s, want a visible index that refuses nothing", name, copied)
+		}
+	}
+
+	if remaining := p.finishAsPredicted(); len(remaining) > 0 {
+		t.Errorf("these remain: %q", remaining)
+	}
+
+	for _, name := range names {
+		if got, want := p.indexes(p.target, name), p.indexes(p.source, name); !slices.Equal(got, want) {
+			t.Errorf("%s has\n%q, want\n%q", name, got, want)
+		}
+	}
+}
+
 // drawIndexes replaces the indexes of a collection. The server refuses those that conflict.
 func (p *mongoPair) drawIndexes(random *rand.Rand, collection string) {
 	_ = p.source.Collection(collection).Indexes().DropAll(p.t.Context())
@@ -145,8 +186,15 @@ func (p *mongoPair) drawIndexes(random *rand.Rand, collection string) {
 }
 
 func TestMongoFinishKeepsItsWordAboutDrawnIndexes(t *testing.T) {
+	t.Parallel()
+	for range oddRounds() {
+		t.Run("round", finishWithDrawnIndexes)
+	}
+}
+
+func finishWithDrawnIndexes(t *testing.T) {
 	p, random := newMongoPair(t), newOddRandom(t)
-	names := make([]string, 6*oddRounds())
+	names := make([]string, 6)
 	for range 2 {
 		for i := range names {
 			names[i] = fmt.Sprint("c", i)

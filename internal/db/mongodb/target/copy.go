@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -60,34 +59,6 @@ func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 	})
 
 	return count, err
-}
-
-// Index implements db.Session.
-func (s *session) Index(ctx context.Context, staged db.Staged) error {
-	return mongodb.WrapError("create the indexes of "+staged.Name.String(), s.index(ctx, staged))
-}
-
-func (s *session) index(ctx context.Context, staged db.Staged) error {
-	db, existing, err := s.Find(ctx, staged.Name)
-	if err != nil || existing != nil || len(staged.From.Indexes) == 0 {
-		return err
-	}
-
-	var indexes bson.A
-	isCreated := map[string]bool{} // two indexes may differ only in deferred options
-	for _, index := range staged.From.Indexes {
-		definition, err := mongodb.ParseJSON(index.Native)
-		if err != nil {
-			return err
-		}
-
-		definition = slices.DeleteFunc(definition, func(option bson.E) bool { return slices.Contains(mongodb.DeferredOptions, option.Key) })
-		if text := mongodb.FormatJSON(definition); !isCreated[text] {
-			indexes, isCreated[text] = append(indexes, append(definition, bson.E{Key: "name", Value: index.Name})), true
-		}
-	}
-
-	return s.runDDL(ctx, db, bson.D{{Key: "createIndexes", Value: staged.Staging.Table}, {Key: "indexes", Value: indexes}})
 }
 
 // Reveal implements db.Session.
