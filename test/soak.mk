@@ -1,5 +1,5 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
+SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -64,14 +64,21 @@ soak-verify:
 soak-audit:
 	MQB_AUDIT_ROWS=1000000 MQB_AUDIT_LOAD=10m $(SOAK_TEST) -v -run TestTheAuditUnderLoad ./test/system/dbsync
 
-# sync from the newest PostgreSQL, and in long storms.
+# sync from other versions of PostgreSQL and MySQL, and with generated indexes and expressions.
 soak-sync:
 	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/db/postgres/schema
-	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run 'TestOddValues|TestMongoFinishKeeps' ./test/system/dbsync
+	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run TestMongoFinishKeeps ./test/system/dbsync
 	MQB_SYNC_MYSQL8=1 $(SOAK_TEST) -run TestTranslated ./test/system/dbsync
 	$(SOAK_TEST) -count 30 -run TestTranslatedExpressions ./test/system/dbsync
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
 	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
+
+# Values that only a lax MySQL accepts, through syncs in generated SQL modes.
+soak-odd-values:
+	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run TestOddValues ./test/system/dbsync
+
+# Syncs on three nodes, in long storms.
+soak-sync-storms:
 	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
 
 # Moves of whole schemas between versions of MySQL, with more generated migrations.
