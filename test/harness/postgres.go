@@ -55,7 +55,9 @@ func PostgresVersion(t testing.TB, major int) *PostgresServer {
 	s := entry.(*postgresOnce)
 	s.once.Do(func() {
 		s.err = errors.New("the first test that needed it failed before the start")
-		s.server, s.err = startPostgres(installPostgres(t, major), nil)
+
+		// In each naptime, autovacuum starts a process for every database, and the tests leave hundreds.
+		s.server, s.err = startPostgres(installPostgres(t, major), []string{"autovacuum_naptime=10min"})
 		if s.err == nil {
 			atEnd(s.server.stopAndRemove)
 		}
@@ -125,7 +127,7 @@ func (s *PostgresServer) initialize() error {
 
 	initdb, err := startProcess(context.Background(), Spec{
 		Name: "initdb", Path: filepath.Join(s.bin, "initdb"), User: "postgres", Dir: s.dir,
-		Args: []string{"-D", s.dataDir(), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8"},
+		Args: []string{"-D", s.dataDir(), "-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync"},
 	})
 	if err != nil {
 		return err
