@@ -78,8 +78,9 @@ soak-odd-values:
 	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run TestOddValues ./test/system/dbsync
 
 # Syncs on three nodes, in long storms.
+SYNC_STORM = MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -v -parallel 1
 soak-sync-storms:
-	MQB_SYNC_STRIKES=10 MQB_SYNC_RATE=400 MQB_SYNC_BRANCHES=5 MQB_SYNC_READS=10 $(SOAK_TEST) -parallel 1 ./test/system/dbsync/storm
+	$(SYNC_STORM) -run StaysBalanced ./test/system/dbsync/storm
 
 # Moves of whole schemas between versions of MySQL, with more generated migrations.
 soak-mysql-moves:
@@ -152,4 +153,4 @@ soak-switch:
 # Syncs with filters and masks in 200 histories and two storms. No masked value may be in a target or a log.
 soak-rules:
 	MQB_HISTORY_RULES=1 $(MAKE) soak-histories HISTORIES='postgres:60 postgres18:60 mysql:40 mariadb:40'
-	MQB_SYNC_STRIKES=10 $(SOAK_TEST) -v -parallel 1 -run TestRulesHold ./test/system/dbsync/storm
+	$(SYNC_STORM) -run TestRulesHold ./test/system/dbsync/storm
