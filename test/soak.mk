@@ -136,7 +136,7 @@ soak-copy:
 soak-wide:
 	$(SOAK_TEST) -v -run TestOrdinarySizes ./test/system/formats/files
 
-# The peak memory of copy --query into Parquet, with one and with ten million rows.
+# The peak memory of copy --query into Parquet, with two and with twenty million rows.
 soak-query:
 	$(SOAK_TEST) -v -run TestTheMemoryOfAQuery ./cmd/mqbctl
 

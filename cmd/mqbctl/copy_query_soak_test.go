@@ -32,7 +32,8 @@ func TestTheMemoryOfAQueryDoesNotGrowWithItsRows(t *testing.T) {
 		return peak
 	}
 
-	if small, large := peakOf(1_000_000), peakOf(10_000_000); large > 1.2*small {
+	// A shorter copy may end before its garbage has filled the heap once.
+	if small, large := peakOf(2_000_000), peakOf(20_000_000); large > 1.2*small {
 		t.Errorf("ten times the rows need %.2f times the memory", large/small)
 	}
 }
