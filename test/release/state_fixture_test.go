@@ -35,6 +35,7 @@ func (f fixture) below(prefix string) fixture {
 	return found
 }
 
+// readTree leaves out what vanishes after it was listed, such as a temporary file of a running route.
 func readTree(t *testing.T, dir string) fixture {
 	t.Helper()
 	f, tree := fixture{}, os.DirFS(dir)
@@ -45,6 +46,11 @@ func readTree(t *testing.T, dir string) fixture {
 			f[name+"/"] = nil
 		default:
 			f[name], err = fs.ReadFile(tree, name)
+		}
+
+		if name != "." && errors.Is(err, fs.ErrNotExist) {
+			delete(f, name)
+			return nil
 		}
 
 		return err
@@ -109,4 +115,15 @@ func (f fixture) write(t *testing.T, path string) {
 	_, err = compressor.Write(f.archive(t))
 	must(t, errors.Join(err, compressor.Close(), os.MkdirAll(filepath.Dir(path), 0o755)))
 	must(t, os.WriteFile(path, packed.Bytes(), 0o644))
+}
+
+func TestATreeIsReadWithoutTheFilesThatHaveVanished(t *testing.T) {
+	dir := t.TempDir()
+	fixture{"part": []byte("kept")}.writeTree(t, dir)
+
+	// A link without a target is listed and can't be opened, like a file that was removed in between.
+	must(t, os.Symlink("gone", filepath.Join(dir, ".spool")))
+	if files := readTree(t, dir); len(files) != 1 || string(files["part"]) != "kept" {
+		t.Errorf("read %q", files)
+	}
 }
