@@ -27,7 +27,7 @@ func TestKafkaToPostgresExactlyOnceThroughKillFreezeAndFreezeInsideTransaction(t
         url: "%s"
         insert_query: "INSERT INTO orders (id, p, seq, note) VALUES (${payload:id}, ${payload:p}, ${payload:seq}, ${payload:note})"
         bulk_copy: true`, db)
-	moveThroughAttacks(t, harness.Kafka(t), output, records, 48*time.Second, func() int { return harness.PostgresValue[int](t, db, `SELECT count(*) FROM orders`) })
+	moveThroughAttacks(t, harness.Kafka(t), output, records, func() int { return harness.PostgresValue[int](t, db, `SELECT count(*) FROM orders`) })
 
 	harness.ReportOutcome(t, "PostgreSQL", clusterAttacks, records,
 		harness.PostgresValue[int](t, db, `SELECT count(*) FROM orders`), harness.PostgresValue[int](t, db, `SELECT count(DISTINCT id) FROM orders`))
@@ -43,7 +43,7 @@ func TestKafkaToKafkaExactlyOnceThroughKillFreezeAndFreezeInsideTransaction(t *t
 	const records = 200_000
 	kafka := harness.Kafka(t)
 	out := kafkaTable(t, kafka)
-	moveThroughAttacks(t, kafka, out.output, records, 48*time.Second, func() int { rows, _ := out.count(); return rows })
+	moveThroughAttacks(t, kafka, out.output, records, func() int { rows, _ := out.count(); return rows })
 
 	rows, ids := out.count()
 	harness.ReportOutcome(t, "Kafka", clusterAttacks, records, rows, ids)
@@ -54,7 +54,7 @@ const clusterAttacks = "nodes killed, frozen, and frozen in a transaction"
 // moveThroughAttacks moves records from a topic to an output with three nodes. The busiest owner is
 // killed, another one is frozen, and a third one freezes inside its transaction. Every record read
 // must be accounted for (invariant 4).
-func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string, records int, during time.Duration, count func() int) {
+func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string, records int, count func() int) {
 	t.Helper()
 	const partitions = 8
 	ctx := t.Context()
@@ -75,8 +75,8 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 `, kafka.Addr, topic, topic, output))
 	fleettest.Must(t, f.Until(ctx, time.Minute, "every partition runs", func(l fleet.Leases) bool { return l.Count("running", "") == partitions }))
 
-	produced := make(chan error, 1)
-	go func() { produced <- produce(ctx, kafka, topic, partitions, records, during) }()
+	produced, attacked := make(chan error, 1), make(chan struct{})
+	go func() { produced <- produce(ctx, kafka, topic, partitions, records, attacked) }()
 	landed := func(n int) {
 		t.Helper()
 		fleettest.Must(t, fleet.Eventually(ctx, 2*time.Minute, func() error {
@@ -114,6 +114,7 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	moved(frozen)
 	f.Thaw(frozen)
 
+	close(attacked)
 	fleettest.Must(t, <-produced)
 	landed(records)
 	var sum map[string]int64
@@ -131,9 +132,9 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	fleettest.NoNoise(t, f, "n3", frozen)
 }
 
-// produce spreads records evenly over the partitions and the time. Ids are unique, and seq counts
-// within a partition.
-func produce(ctx context.Context, kafka *harness.KafkaBroker, topic string, partitions, records int, during time.Duration) error {
+// produce spreads records evenly over the partitions. Ids are unique, and seq counts within a partition.
+// Until finish is closed, each tick sends only a share of the rest, so some are left however slow the test is.
+func produce(ctx context.Context, kafka *harness.KafkaBroker, topic string, partitions, records int, finish <-chan struct{}) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(100_000))
 	if err != nil {
@@ -141,18 +142,19 @@ func produce(ctx context.Context, kafka *harness.KafkaBroker, topic string, part
 	}
 	defer client.Close()
 	var failed sync.Map
-	const slices = 480
-	tick := time.NewTicker(during / slices)
+	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	sent := 0
-	for s := 1; s <= slices; s++ {
+	for sent := 0; sent < records; {
+		due := records
 		select {
 		case <-tick.C:
+			due = sent + (records-sent)/500
+		case <-finish:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 
-		for ; sent < records*s/slices; sent++ {
+		for ; sent < due; sent++ {
 			p := sent % partitions
 			value := []byte(`{"id":` + strconv.Itoa(sent+1) + `,"p":` + strconv.Itoa(p) + `,"seq":` + strconv.Itoa(sent/partitions) + `,"note":"order \"` + strconv.Itoa(sent) + `\" of many"}`)
 			client.Produce(ctx, &kgo.Record{Topic: topic, Partition: int32(p), Value: value}, func(_ *kgo.Record, err error) {

@@ -56,11 +56,12 @@ func kafkaTable(t *testing.T, broker *harness.KafkaBroker) table {
 	topic := broker.Topic(t, 1)
 	client := broker.Client(t, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}))
+	admin := broker.Admin(t)
 	rows, next, ids := 0, int64(0), map[string]bool{}
 	return table{
 		fmt.Sprintf("kafka: {url: %q, topic: %s, transactions: true}", broker.Addr, topic),
 		func() (int, int) {
-			ends, err := broker.Admin(t).ListCommittedOffsets(t.Context(), topic)
+			ends, err := admin.ListCommittedOffsets(t.Context(), topic)
 			fleettest.Must(t, err)
 			for next < ends[topic][0].Offset {
 				fetches := client.PollFetches(t.Context())
