@@ -91,8 +91,7 @@ func startMariaDB(args []string) (*MariaDBServer, error) {
 		return nil, err
 	}
 
-	// Use /tmp, since the path of a socket must be shorter than 108 bytes.
-	dir, err := os.MkdirTemp("/tmp", "mqb-mariadb-")
+	dir, err := newServerDir("mariadb")
 	if err != nil {
 		return nil, err
 	}

@@ -100,8 +100,7 @@ func startPostgres(bin string, settings []string) (*PostgresServer, error) {
 		return nil, err
 	}
 
-	// Use /tmp, since the path of a socket must be shorter than 108 bytes.
-	dir, err := os.MkdirTemp("/tmp", "mqb-postgres-")
+	dir, err := newServerDir("postgres")
 	if err != nil {
 		return nil, err
 	}

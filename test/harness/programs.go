@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 )
@@ -21,11 +22,31 @@ func BuildPrograms(t testing.TB, tags, dir string) {
 	defer turn.Close()
 
 	for _, name := range []string{"mqbd", "mqbctl"} {
-		// Unlike go build, go run keeps the linked program in Go's cache. With -exec, it is copied and not started.
-		build := exec.Command("go", "run", "-tags", tags, "-exec", "cp", "github.com/mqbridge/mqb/cmd/"+name, dir)
-		build.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if err := runQuietly(build); err != nil {
+		if err := copyProgram(name, tags, filepath.Join(dir, name)); err != nil {
 			t.Fatalf("harness: %v", err)
 		}
 	}
+}
+
+// copyProgram asks Go only once in a run of the suite, since even checking a cached program takes seconds.
+func copyProgram(name, tags, path string) error {
+	if scratchDir == "" {
+		return buildProgram(name, tags, path)
+	}
+
+	built := filepath.Join(scratchDir, name+"-"+tags)
+	if _, err := os.Stat(built); err != nil {
+		if err := buildProgram(name, tags, built); err != nil {
+			return err
+		}
+	}
+
+	return runQuietly(exec.Command("cp", built, path))
+}
+
+func buildProgram(name, tags, path string) error {
+	// Unlike go build, go run keeps the linked program in Go's cache. With -exec, it is copied and not started.
+	build := exec.Command("go", "run", "-tags", tags, "-exec", "cp", "github.com/mqbridge/mqb/cmd/"+name, path)
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	return runQuietly(build)
 }

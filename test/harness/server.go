@@ -46,7 +46,7 @@ type Server struct {
 func (k *ServerKind) Shared(t testing.TB) *Server {
 	t.Helper()
 	k.once.Do(func() {
-		dir, err := os.MkdirTemp("", "mqb-"+k.Name+"-")
+		dir, err := newServerDir(k.Name)
 		if err != nil {
 			t.Fatalf("harness: %s: %v", k.Name, err)
 		}

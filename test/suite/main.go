@@ -44,6 +44,12 @@ func run(stages []string) error {
 		return err
 	}
 
+	scratch, err := offerScratch()
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+
 	results := &report{out: os.Stdout}
 	runSideBySide(ctx, jobs, func(next job) { results.add(next.run(ctx, *eventsDir)) })
 	if ctx.Err() != nil {
