@@ -37,6 +37,7 @@ func copyProgram(name, tags, path string) error {
 	built := filepath.Join(scratchDir, name+"-"+tags)
 	if _, err := os.Stat(built); err != nil {
 		if err := buildProgram(name, tags, built); err != nil {
+			_ = os.Remove(built) // it may be incomplete
 			return err
 		}
 	}

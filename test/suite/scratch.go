@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 )
@@ -44,5 +45,15 @@ func freeMemory() uint64 {
 	_, available, _ := strings.Cut(string(text), "MemAvailable:")
 	_, _ = fmt.Sscan(available, &kilobytes)
 
-	return min(kilobytes<<10, room.Bavail*uint64(room.Bsize))
+	free := min(kilobytes<<10, room.Bavail*uint64(room.Bsize))
+
+	// A container sees the memory of its host, but has a limit of its own.
+	for _, path := range []string{"/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"} {
+		text, _ := os.ReadFile(path)
+		if limit, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64); err == nil {
+			free = min(free, limit)
+		}
+	}
+
+	return free
 }

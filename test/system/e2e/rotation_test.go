@@ -47,7 +47,7 @@ func testRotation(t *testing.T, withTLS bool) {
 	}
 
 	route := fleettest.Parts("orders", path("in/*.csv"), path("out"), "roll: {records: 50}")
-	fleettest.Apply(t, f, fleettest.Paced(route, 200))
+	fleettest.Apply(t, f, fleettest.Paced(route, 100))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "each node has a partition", func(l fleet.Leases) bool {
 		return l.Count("running", "n1") == 1 && l.Count("running", "n2") == 1 && l.Count("running", "n3") == 1
 	}))
