@@ -29,10 +29,10 @@
 // A letter is durable before the position passes its record. If the dlq fails, the partition stops there.
 //
 // A verdict is the decision to send a record to the dlq. It is committed before the letter is written, and the
-// next owner follows it. So a record is never in both places, even if the output would accept it now. Refusals
-// by outputs need a verdict, and so do those at or after a middleware that varies, such as lookup. Sources and
-// other middlewares refuse the same records again, unless the route is changed between a crash and the next
-// run.
+// next owner follows it. So a record is never in both the dlq and a fenced output, even if that would accept it
+// now. Refusals by outputs need a verdict, and so do those at or after a middleware that varies, such as lookup.
+// Sources and other middlewares refuse the same records again, unless the route is changed between a crash and
+// the next run.
 //
 // Verdicts are packed numbers with the first reason only, since a transaction may be refused row by row and a
 // checkpoint record is small.

@@ -26,6 +26,7 @@ type row struct {
 	series string
 	key    string // by which the output may recognize a repeat
 	order  int    // rises with each write
+	isLate bool   // it reached a keyed output after that had refused it to a later epoch
 }
 
 // Ways in which an output fails.
@@ -48,11 +49,13 @@ type outside struct {
 	refusers map[messageID][]string
 	accepted map[string]bool
 	relapsed map[messageID]bool
+	// refusedAt has the last epoch in which an output refused a key.
+	refusedAt map[string]uint64
 }
 
 func newOutside() *outside {
 	return &outside{rows: map[string][]row{}, keys: map[string]bool{}, logOwner: map[string]uint64{}, failures: map[string]string{},
-		refusers: map[messageID][]string{}, accepted: map[string]bool{}, relapsed: map[messageID]bool{}}
+		refusers: map[messageID][]string{}, accepted: map[string]bool{}, relapsed: map[messageID]bool{}, refusedAt: map[string]uint64{}}
 }
 
 // inputID names the input among the failures.
@@ -238,14 +241,17 @@ func (w plainWriter) Write(ctx context.Context, batch *message.Batch, from, to i
 	return w.write(ctx, func(o *outside) error {
 		var bad connectors.RowsError
 		for i, r := range rows {
-			if o.keys[w.ID+" "+r.key] {
+			name := w.ID + " " + r.key
+			if o.keys[name] {
 				continue
 			}
 
 			switch err := w.checkRow(o, r); {
 			case err != nil:
+				o.refusedAt[name] = max(o.refusedAt[name], w.claim.Epoch)
 				bad.Add(from+i, err)
 			case w.kind == "keyed" || w.Unique:
+				r.isLate = w.claim.Epoch < o.refusedAt[name]
 				o.addOnce(w.ID, r)
 			default:
 				o.addRow(w.ID, r)
