@@ -202,6 +202,8 @@ type Alteration struct {
 	Column int
 	// Name is the present name of a column, an index or a table in the target.
 	Name string
+	// FreesName means that RenameColumn moves a dropped column aside, since another one takes its name.
+	FreesName bool
 }
 
 // AlterationKind says what an Alteration does.

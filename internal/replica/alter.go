@@ -137,6 +137,8 @@ func (a *alterer) keepDropped(ctx context.Context) error {
 	return nil
 }
 
+const droppedSuffix = "_dropped"
+
 // moveAside renames a column of the target, and returns its new name.
 func (a *alterer) moveAside(ctx context.Context, name, suffix string) (string, error) {
 	const room = 48 // of 63 bytes
@@ -153,7 +155,7 @@ func (a *alterer) moveAside(ctx context.Context, name, suffix string) (string, e
 
 	renamed := &db.Table{System: a.existing.System, Name: a.After.Name, Columns: []db.Column{a.existing.Columns[a.existing.Find(name)]}}
 	renamed.Columns[0].Name = free
-	return free, a.alter(ctx, db.Placement{From: renamed, Name: a.table.Name}, db.Alteration{Kind: db.RenameColumn, Name: name})
+	return free, a.alter(ctx, db.Placement{From: renamed, Name: a.table.Name}, db.Alteration{Kind: db.RenameColumn, Name: name, FreesName: suffix == droppedSuffix})
 }
 
 // freeName makes room for a column that gets the name of a dropped one. In a table that the sync has created, any
@@ -168,10 +170,14 @@ func (a *alterer) freeName(ctx context.Context, name string) error {
 		return nil
 	}
 
-	moved, err := a.moveAside(ctx, name, "_dropped")
+	moved, err := a.moveAside(ctx, name, droppedSuffix)
+	if err != nil {
+		return err
+	}
+
 	a.facts.Kept = append(a.facts.Kept, moved)
 	a.Log.Warn("a column was renamed, since the source uses its name for another", "table", a.table.Name.String(), "column", name, "to", moved)
-	return err
+	return nil
 }
 
 func (a *alterer) renameColumns(ctx context.Context) (err error) {

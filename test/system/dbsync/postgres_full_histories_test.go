@@ -49,7 +49,10 @@ func playFullHistory(t *testing.T, seed uint64) {
 	h.play(15)
 	isInterrupted, isPrecreated := seed%3 == 2, seed%3 == 0
 	if isPrecreated {
-		h.admin.inTarget(h.dump(h.admin.SourceURL, "--schema-only") + h.roles.Replace("GRANT SET ON PARAMETER session_replication_role TO @mqb"))
+		h.admin.inTarget(h.dump(h.admin.SourceURL, "--schema-only"))
+
+		// All databases share the row of this right, and concurrent grants fail.
+		h.admin.inTarget(h.roles.Replace("LOCK pg_parameter_acl IN EXCLUSIVE MODE; GRANT SET ON PARAMETER session_replication_role TO @mqb"))
 		h.keepsShapes = true
 	}
 
@@ -94,7 +97,8 @@ func (h *fullHistory) play(count int) {
 
 	try := func(templates []string) bool {
 		sql := h.draw(templates)
-		if h.keepsShapes && strings.HasSuffix(sql, "-- reshapes") {
+		freesInheritedName := strings.Contains(sql, "events DROP c")
+		if h.keepsShapes && (strings.HasSuffix(sql, "-- reshapes") || freesInheritedName) {
 			return false
 		}
 

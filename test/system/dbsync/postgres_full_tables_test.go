@@ -3,6 +3,7 @@
 package dbsync
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/replica"
@@ -84,4 +85,19 @@ func TestPostgresFollowsIntoTablesWithTheirFullSchema(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAReplacedColumnThatIsInheritedIsRefusedWithAWayOut(t *testing.T) {
+	t.Parallel()
+	p := newConstrainedPair(t, "CREATE TABLE a (id int PRIMARY KEY, note text); CREATE TABLE b (PRIMARY KEY (id)) INHERITS (a)",
+		"INSERT INTO a VALUES (1, 'old'); INSERT INTO b VALUES (2, 'old')")
+	p.drain()
+
+	p.inSource("ALTER TABLE a DROP note; ALTER TABLE a ADD note text; INSERT INTO a VALUES (3, 'new'); INSERT INTO b VALUES (4, 'new')")
+	if err := p.tryDrain(); err == nil || !strings.Contains(err.Error(), `ALTER TABLE "public"."b" NO INHERIT`) {
+		t.Fatal("the sync ended with", err)
+	}
+
+	p.inTarget("ALTER TABLE b NO INHERIT a")
+	p.catchUp("SELECT id, note FROM ONLY a", "SELECT id, note FROM b")
 }

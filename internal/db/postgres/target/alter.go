@@ -2,10 +2,12 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -43,8 +45,15 @@ func (s *session) Alter(ctx context.Context, table db.Placement, change db.Alter
 	}
 
 	if change.Kind == db.RenameColumn || change.Kind == db.ChangeType {
-		if err := s.conn.QueryRow(ctx, ancestorSQL, s.quoted(table.Name), change.Name).Scan(&table.Name.Schema, &table.Name.Table); err != nil {
+		heir := s.quoted(table.Name)
+		if err := s.conn.QueryRow(ctx, ancestorSQL, heir, change.Name).Scan(&table.Name.Schema, &table.Name.Table); err != nil {
 			return s.WrapError("describe "+table.Name.String(), err)
+		}
+
+		// The ancestor may have its new column already, and would lose it.
+		if ancestor := s.quoted(table.Name); change.FreesName && ancestor != heir {
+			return fault.Permanent(fmt.Errorf("the source has replaced column %s, which %s inherits from %s in the target", change.Name, heir, ancestor),
+				"in the target, detach it from its parent with ALTER TABLE "+heir+" NO INHERIT PARENT")
 		}
 	}
 
