@@ -34,7 +34,7 @@ linters:
     rules:
       - path: _test\.go # misspelled keys, and errors that must be exactly these
         linters: [errorlint, misspell]
-      - path: _test\.go|^test/|^internal/hook/enabled\.go|(lease|source|sink|store)test/ # they run on the machine of a developer
+      - path: _test\.go|^test/|^internal/(hook/armed|testkit)/|(lease|source|sink|store)test/ # they run on the machine of a developer
         linters: [gosec]
 formatters:
   enable: [gci, gofmt]

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb"
 	mqbhttp "github.com/mqbridge/mqb/connectors/http"
-	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 func handler(handle func(ctx context.Context, m mqb.Message) error) mqb.Plugin {
@@ -150,12 +150,12 @@ func TestAHandlerAnswersCallers(t *testing.T) {
 		return nil
 	}))
 
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	_, err := node.Apply(t.Context(), fmt.Sprintf(`r: {input: {http: {url: %q}}, handler: h, output: collect}`, address))
 	must(t, err)
 
 	for _, call := range [][2]string{{"new", "200 got new"}, {"doubt", "422"}, {"cached", "200 got cached"}} {
-		harness.Eventually(t, time.Minute, func() error {
+		testkit.Eventually(t, time.Minute, func() error {
 			response, err := http.Post("http://"+address, "text/plain", strings.NewReader(call[0]))
 			if err != nil {
 				return err

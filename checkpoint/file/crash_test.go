@@ -20,11 +20,12 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/file"
-	"github.com/mqbridge/mqb/test/harness"
+	_ "github.com/mqbridge/mqb/internal/hook/armed"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
-// These tests write from child processes. A child is this test binary, built with
-// hooks, and runs runWriter instead of tests.
+// These tests write from child processes. A child is this test binary,
+// and runs runWriter instead of tests.
 const writerEnv = "MQB_TEST_FILE_WRITER"
 
 func TestMain(m *testing.M) {
@@ -37,17 +38,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 
-	dir, err := os.MkdirTemp("", "mqb-file-writer-")
-	if err != nil {
-		fmt.Println(err)
-		os.Exit(1)
-	}
-
-	writerPath = filepath.Join(dir, "writer")
-	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(dir)
-		os.Exit(code)
-	}))
+	goleak.VerifyTestMain(m)
 }
 
 // runWriter reads lines and prints the outcome of each. A number swaps "k" over that
@@ -98,18 +89,6 @@ func outcome(err error) string {
 	return err.Error()
 }
 
-var (
-	writerPath  string
-	buildWriter = sync.OnceValue(func() error {
-		out, err := exec.Command("go", "test", "-c", "-tags", "mqbhooks", "-o", writerPath, ".").CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("build the writer: %w\n%s", err, out)
-		}
-
-		return nil
-	})
-)
-
 // process is a child process that runs runWriter.
 type process struct {
 	cmd   *exec.Cmd
@@ -120,11 +99,7 @@ type process struct {
 
 func startWriter(t *testing.T, root, hook string) *process {
 	t.Helper()
-	if err := buildWriter(); err != nil {
-		t.Fatal(err)
-	}
-
-	p := &process{cmd: exec.Command(writerPath), fired: filepath.Join(t.TempDir(), "fired")}
+	p := &process{cmd: exec.Command(os.Args[0]), fired: filepath.Join(t.TempDir(), "fired")}
 	p.cmd.Env = append(os.Environ(), writerEnv+"=file://"+root, "MQB_HOOK="+hook, "MQB_HOOK_FILE="+p.fired)
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	inR, inW, err := os.Pipe()
@@ -170,7 +145,7 @@ func (p *process) kill() {
 // waitForHook waits until the hook has fired and the process is stopped or dead.
 func (p *process) waitForHook(t *testing.T) {
 	t.Helper()
-	harness.Eventually(t, 30*time.Second, func() error {
+	testkit.Eventually(t, 30*time.Second, func() error {
 		_, err := os.Stat(p.fired)
 		if err != nil {
 			return err

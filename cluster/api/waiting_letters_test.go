@@ -14,9 +14,9 @@ import (
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 // buggyDLQ panics when it is read. If its url is "scans", it can still be counted.
@@ -62,7 +62,7 @@ func TestAPanicOfADLQIsAnErrorOfItsRoute(t *testing.T) {
 	}
 
 	var waiting api.WaitingLetters
-	harness.Eventually(t, time.Minute, func() (err error) {
+	testkit.Eventually(t, time.Minute, func() (err error) {
 		if waiting, err = f.WaitingLetters(t.Context()); err == nil && len(waiting.Routes) != 2 {
 			return fmt.Errorf("not both routes are counted: %+v", waiting)
 		}

@@ -3,7 +3,7 @@ package etcd
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { testkit.Main(m) }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // The pods of a StatefulSet have the same options. The first one creates the group, but not a
@@ -15,7 +15,7 @@ func TestBootstrapCreatesOneGroupOnly(t *testing.T) {
 	t.Parallel()
 	var addresses []string
 	for range 3 {
-		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t)))
+		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", testkit.FreePort(t)))
 	}
 
 	start := func(i int) *node {

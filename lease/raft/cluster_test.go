@@ -15,9 +15,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestMain(m *testing.M) {
@@ -45,7 +45,7 @@ type node struct {
 func newNode(t *testing.T, name, dir string, options Options) *node {
 	t.Helper()
 	node := &node{t: t, options: options, open: map[net.Conn]struct{}{}}
-	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t)))
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", testkit.FreePort(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,12 +100,12 @@ func (n *node) reopen(moved bool) {
 	n.t.Helper()
 	at := n.options.Advertise
 	if moved {
-		at = fmt.Sprintf("127.0.0.1:%d", harness.FreePort(n.t))
+		at = fmt.Sprintf("127.0.0.1:%d", testkit.FreePort(n.t))
 	}
 
 	// A process that another test starts has a copy of the old listener until its exec.
 	var listener net.Listener
-	harness.Eventually(n.t, time.Minute, func() (err error) {
+	testkit.Eventually(n.t, time.Minute, func() (err error) {
 		listener, err = net.Listen("tcp", at)
 		return err
 	})

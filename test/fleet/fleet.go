@@ -1,6 +1,6 @@
 // Package fleet runs mqbd processes and controls them with mqbctl, like an operator.
-// The end-to-end tests and the benchmarks use it. It shares no code with the
-// product and uses only its commands and their JSON output.
+// The end-to-end tests and the benchmarks use it. It uses only the product's
+// commands and its HTTP API.
 package fleet
 
 import (
@@ -228,22 +228,11 @@ func (f *Fleet) KillAll() {
 
 // Ctl runs mqbctl with a running node and returns its standard output.
 func (f *Fleet) Ctl(ctx context.Context, args ...string) ([]byte, error) {
-	f.mu.Lock()
-	var names []string
-	for name, node := range f.nodes {
-		if !node.dead() && !node.frozen {
-			names = append(names, name)
-		}
+	addr, err := f.runningAddr()
+	if err != nil {
+		return nil, err
 	}
 
-	slices.Sort(names)
-	if len(names) == 0 {
-		f.mu.Unlock()
-		return nil, errors.New("no node is running")
-	}
-
-	addr := f.nodes[names[0]].addr
-	f.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	return Run(ctx, filepath.Join(f.Bin, "mqbctl"), append([]string{"--server", addr}, args...)...)
@@ -302,9 +291,9 @@ type Lease struct {
 // Leases are the rows of mqbctl leases.
 type Leases []Lease
 
-// Leases runs mqbctl leases.
+// Leases returns what mqbctl leases shows.
 func (f *Fleet) Leases(ctx context.Context) (Leases, error) {
-	out, err := f.Ctl(ctx, "leases", "-o", "json")
+	out, err := f.list(ctx, "leases")
 	if err != nil {
 		return nil, err
 	}
@@ -386,7 +375,7 @@ func (f *Fleet) Active(ctx context.Context, want int) error { return f.active(ct
 
 func (f *Fleet) active(ctx context.Context, want int, voters bool) error {
 	return Eventually(ctx, 30*time.Second, func() error {
-		out, err := f.Ctl(ctx, "nodes", "-o", "json")
+		out, err := f.list(ctx, "nodes")
 		if err != nil {
 			return err
 		}

@@ -21,6 +21,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 const kafkaVersion = "4.2.2"
@@ -76,7 +78,7 @@ func Kafka(t testing.TB) *KafkaBroker {
 		}
 
 		sharedKafka, sharedKafkaErr = newKafka(dir, KafkaOptions{})
-		atEnd(func() {
+		AtEnd(func() {
 			if sharedKafkaErr == nil {
 				// The data is deleted, so an orderly stop would only take longer.
 				sharedKafka.Process().Kill()
@@ -131,7 +133,7 @@ func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
 
 	var free [5]int
 	for i := range free {
-		if free[i], err = freePort(); err != nil {
+		if free[i], err = testkit.ReservePort(); err != nil {
 			return nil, err
 		}
 	}
@@ -155,7 +157,7 @@ func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
 
 	jvm := opts.JVM
 	if jvm == nil {
-		jvm = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xms128m", "-Xmx384m"}
+		jvm = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", noClassChecks, "-Xshare:auto", "-Xms128m", "-Xmx384m"}
 	}
 
 	if opts.Tokens != nil {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // Join starts another broker in the cluster of b, for one test. If the test kills it, its
@@ -26,7 +28,7 @@ func (b *KafkaBroker) Join(t testing.TB, node int, properties map[string]string)
 		_, _ = fmt.Sscanf(line, "cluster.id=%s", &cluster)
 	}
 
-	port, err := freePort()
+	port, err := testkit.ReservePort()
 	if err != nil {
 		t.Fatalf("harness: kafka: %v", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -13,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // MariaDBServer is a MariaDB server. It keeps its port and data over a restart. Safe for
@@ -56,7 +59,7 @@ func MariaDB(t testing.TB) *MariaDBServer {
 		Install(t, "mariadb-server")
 		s.server, s.err = startMariaDB(nil)
 		if s.err == nil {
-			atEnd(s.server.stopAndRemove)
+			AtEnd(s.server.stopAndRemove)
 		}
 	})
 	if s.err != nil {
@@ -86,7 +89,7 @@ func StartMariaDB(t testing.TB, args ...string) *MariaDBServer {
 }
 
 func startMariaDB(args []string) (*MariaDBServer, error) {
-	port, err := freePort()
+	port, err := testkit.ReservePort()
 	if err != nil {
 		return nil, err
 	}
@@ -107,35 +110,38 @@ func startMariaDB(args []string) (*MariaDBServer, error) {
 }
 
 func (s *MariaDBServer) initialize() error {
-	c, err := lookupCredential("mysql")
+	version, err := exec.Command("dpkg-query", "-W", "-f", "${source:Upstream-Version}", "mariadb-server").Output()
+	if err != nil {
+		return fmt.Errorf("find the version of mariadb-server: %w", err)
+	}
+
+	// Copying empty data is much cheaper than making it, and it holds no identity of the server.
+	empty, err := cachedDir("mariadb-empty-"+string(version), func(dir string) error {
+		return runQuietly(exec.Command("mariadb-install-db", "--no-defaults", "--datadir="+filepath.Join(dir, "data"), "--tmpdir="+dir,
+			"--auth-root-authentication-method=normal", "--skip-test-db", mariaDBLogSize))
+	})
 	if err != nil {
 		return err
 	}
 
-	if err := os.Chown(s.dir, int(c.Uid), int(c.Gid)); err != nil {
-		return err
-	}
-
-	args := []string{"--no-defaults", "--datadir=" + s.dataDir(), "--tmpdir=" + s.dir, "--auth-root-authentication-method=normal", "--skip-test-db"}
-	if os.Geteuid() == 0 {
-		args = append(args, "--user=mysql")
-	}
-
-	init, err := startProcess(context.Background(), Spec{Path: "mariadb-install-db", Dir: s.dir, Args: args})
+	owner, err := lookupCredential("mysql")
 	if err != nil {
 		return err
 	}
 
-	if err := init.Wait(); err != nil {
-		return fmt.Errorf("mariadb-install-db: %w\n%s", err, init.Log())
-	}
-
-	if err := os.WriteFile(s.initFile(), []byte(createUser), 0o644); err != nil {
+	err = errors.Join(
+		os.CopyFS(s.dir, os.DirFS(empty)),
+		os.WriteFile(s.initFile(), []byte(createUser), 0o644),
+		runQuietly(exec.Command("chown", "-R", fmt.Sprintf("%d:%d", owner.Uid, owner.Gid), s.dir)),
+	)
+	if err != nil {
 		return err
 	}
 
 	return s.startServer()
 }
+
+const mariaDBLogSize = "--innodb-log-file-size=48M"
 
 // createUser is for the option init-file.
 const createUser = "CREATE USER IF NOT EXISTS mqb@'%' IDENTIFIED BY '" + MariaDBPassword + "';\nGRANT ALL ON *.* TO mqb@'%' WITH GRANT OPTION;\n"
@@ -153,7 +159,7 @@ func (s *MariaDBServer) startServer() error {
 			"--tmpdir=" + s.dir, // a server that starts deletes the temporary tables of others
 			"--port=" + strconv.Itoa(s.Port), "--bind-address=127.0.0.1", "--skip-name-resolve", "--init-file=" + s.initFile(),
 			"--log-bin=bin", "--binlog-format=ROW", "--server-id=1", "--sync-binlog=1", "--innodb-flush-log-at-trx-commit=1",
-			"--innodb-buffer-pool-size=32M", "--innodb-log-file-size=48M", "--performance-schema=OFF", "--max-connections=100",
+			"--innodb-buffer-pool-size=32M", mariaDBLogSize, "--performance-schema=OFF", "--max-connections=100",
 		}, s.args...),
 		Ready: s.ping,
 	})

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // PostgresServer is a PostgreSQL server. It keeps its port and data over a restart. Safe for
@@ -59,7 +61,7 @@ func PostgresVersion(t testing.TB, major int) *PostgresServer {
 		// In each naptime, autovacuum starts a process for every database, and the tests leave hundreds.
 		s.server, s.err = startPostgres(installPostgres(t, major), []string{"autovacuum_naptime=10min"})
 		if s.err == nil {
-			atEnd(s.server.stopAndRemove)
+			AtEnd(s.server.stopAndRemove)
 		}
 	})
 	if s.err != nil {
@@ -95,7 +97,7 @@ func StartPostgresVersion(t testing.TB, major int, settings ...string) *Postgres
 }
 
 func startPostgres(bin string, settings []string) (*PostgresServer, error) {
-	port, err := freePort()
+	port, err := testkit.ReservePort()
 	if err != nil {
 		return nil, err
 	}

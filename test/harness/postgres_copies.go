@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // CopyDisk restarts the server to copy its files. restore puts the server back to that copy, and may be repeated.
@@ -25,7 +27,7 @@ func (s *PostgresServer) CopyDisk(t testing.TB) (restore func()) {
 // StartStandby restarts the server, and starts a copy of it as a standby that has no primary_conninfo yet.
 func (s *PostgresServer) StartStandby(t testing.TB) *PostgresServer {
 	t.Helper()
-	port, err := freePort()
+	port, err := testkit.ReservePort()
 	if err != nil {
 		t.Fatalf("harness: %v", err)
 	}

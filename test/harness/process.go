@@ -146,7 +146,7 @@ func (p *Process) awaitReady(ctx context.Context) error {
 
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	for {
+	for pause := 20 * time.Millisecond; ; pause = min(pause*9/8, 250*time.Millisecond) {
 		try, end := context.WithTimeout(ctx, 2*time.Second)
 		err := p.spec.Ready(try)
 		end()
@@ -159,7 +159,7 @@ func (p *Process) awaitReady(ctx context.Context) error {
 			return fmt.Errorf("ended before it was ready: %v", p.err)
 		case <-ctx.Done():
 			return fmt.Errorf("not ready after %v: %w", within, err)
-		case <-time.After(20 * time.Millisecond):
+		case <-time.After(pause):
 		}
 	}
 }

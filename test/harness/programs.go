@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // BuildPrograms puts mqbd and mqbctl, built from the working tree with tags, into dir.
@@ -16,7 +18,7 @@ func BuildPrograms(t testing.TB, tags, dir string) {
 	// Test binaries take turns, so that only the first one links.
 	var turn io.Closer
 	Eventually(t, time.Hour, func() (err error) {
-		turn, err = reserve("programs-" + tags)
+		turn, err = testkit.Reserve("programs-" + tags)
 		return err
 	})
 	defer turn.Close()

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // RabbitMQServer is a RabbitMQ server without plugins. Its user is guest, with the password guest. It
@@ -28,12 +30,12 @@ var rabbitKind = ServerKind{
 		return rabbitScripts + "rabbitmq-server"
 	},
 	Command: func(program string, s *Server) Spec {
-		names, err := freePort()
+		names, err := testkit.ReservePort()
 		if err != nil {
 			panic(err)
 		}
 
-		distribution, err := freePort()
+		distribution, err := testkit.ReservePort()
 		if err != nil {
 			panic(err)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // The versions of versitygw that tests use. In the older one, conditional writes have a race: it
@@ -64,7 +65,7 @@ func S3(t testing.TB) *S3Server {
 		}
 
 		s.server, s.err = newS3(dir, S3Version)
-		atEnd(func() {
+		AtEnd(func() {
 			if s.err == nil {
 				s.server.Process().Kill()
 			}
@@ -111,7 +112,7 @@ func newS3(dir, version string, options ...string) (*S3Server, error) {
 		return nil, err
 	}
 
-	port, err := freePort()
+	port, err := testkit.ReservePort()
 	if err != nil {
 		return nil, err
 	}

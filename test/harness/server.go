@@ -51,9 +51,9 @@ func (k *ServerKind) Shared(t testing.TB) *Server {
 			t.Fatalf("harness: %s: %v", k.Name, err)
 		}
 
-		atEnd(func() { _ = os.RemoveAll(dir) })
+		AtEnd(func() { _ = os.RemoveAll(dir) })
 		s := k.start(t, dir)
-		atEnd(func() { s.Process().Kill() })
+		AtEnd(func() { s.Process().Kill() })
 		k.shared = s
 	})
 	if k.shared == nil {
@@ -149,6 +149,9 @@ func goBuild(module string, args ...string) error {
 	cmd.Dir, cmd.Env = module, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 	return runQuietly(cmd)
 }
+
+// noClassChecks shortens the start of a server in Java.
+const noClassChecks = "-XX:-BytecodeVerificationRemote"
 
 // JavaClasspath downloads the jars that test/servers/<name>/pom.xml pins, and returns their
 // classpath.

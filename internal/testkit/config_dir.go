@@ -1,4 +1,4 @@
-package harness
+package testkit
 
 import (
 	"errors"
@@ -24,7 +24,7 @@ func useOwnConfigDir() error {
 	}
 
 	dir, err := os.MkdirTemp("", configPrefix)
-	atEnd(func() { _ = os.RemoveAll(dir) })
+	AtEnd(func() { _ = os.RemoveAll(dir) })
 
 	return errors.Join(err, os.Setenv(configVariable, dir))
 }

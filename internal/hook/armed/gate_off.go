@@ -1,6 +1,6 @@
-//go:build mqbhooks && mqbnofence
+//go:build mqbnofence
 
-package hook
+package armed
 
 // gateDisabled is true in the build that must lose records.
 const gateDisabled = true

@@ -1,4 +1,4 @@
-package harness
+package testkit
 
 import (
 	"errors"
@@ -25,15 +25,16 @@ const firstPort, portCount = 18000, 12000
 // it. The ports are below the range that Linux uses for outgoing connections.
 func FreePort(t testing.TB) int {
 	t.Helper()
-	port, err := freePort()
+	port, err := ReservePort()
 	if err != nil {
-		t.Fatalf("harness: %v", err)
+		t.Fatalf("testkit: %v", err)
 	}
 
 	return port
 }
 
-func freePort() (int, error) {
+// ReservePort is FreePort without a test.
+func ReservePort() (int, error) {
 	ports.mu.Lock()
 	defer ports.mu.Unlock()
 	if ports.next == 0 {
@@ -45,7 +46,7 @@ func freePort() (int, error) {
 	for range portCount {
 		port := firstPort + ports.next%portCount
 		ports.next++
-		f, err := reserve(fmt.Sprintf("port-%d", port))
+		f, err := Reserve(fmt.Sprintf("port-%d", port))
 		if errors.Is(err, syscall.EADDRINUSE) {
 			continue
 		}
@@ -80,8 +81,8 @@ func canBind(port int) bool {
 		syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port}) == nil
 }
 
-// reserve takes a name that only one process of the machine can have, or fails with EADDRINUSE. It is
+// Reserve takes a name that only one process of the machine can have, or fails with EADDRINUSE. It is
 // an abstract socket, so it leaves no file, and the kernel releases it if the process dies.
-func reserve(name string) (io.Closer, error) {
+func Reserve(name string) (io.Closer, error) {
 	return net.Listen("unix", "@mqb-test-"+name)
 }

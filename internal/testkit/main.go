@@ -1,4 +1,5 @@
-package harness
+// Package testkit has what tests need without a server. Unlike test/harness, it links no client.
+package testkit
 
 import (
 	"flag"
@@ -16,7 +17,7 @@ import (
 // still run after that. Call it from TestMain; it does not return.
 func Main(m *testing.M, leaks ...goleak.Option) {
 	if err := useOwnConfigDir(); err != nil {
-		fmt.Fprintf(os.Stderr, "harness: %v\n", err)
+		fmt.Fprintf(os.Stderr, "testkit: %v\n", err)
 		os.Exit(1)
 	}
 
@@ -29,7 +30,7 @@ func Main(m *testing.M, leaks ...goleak.Option) {
 	shared.mu.Unlock()
 	if code == 0 {
 		if err := goleak.Find(leaks...); err != nil {
-			fmt.Fprintf(os.Stderr, "harness: leaked goroutines: %v\n", err)
+			fmt.Fprintf(os.Stderr, "testkit: leaked goroutines: %v\n", err)
 			code = 1
 		}
 	}
@@ -54,16 +55,12 @@ var shared struct {
 	stop []func()
 }
 
-// atEnd registers a function that Main calls after the tests, in reverse order.
-func atEnd(stop func()) {
+// AtEnd registers a function that Main calls after the tests, in reverse order.
+func AtEnd(stop func()) {
 	shared.mu.Lock()
 	defer shared.mu.Unlock()
 	shared.stop = append(shared.stop, stop)
 }
-
-// AtEnd registers a function that Main calls after the tests, for example to stop a server that
-// they share.
-func AtEnd(do func()) { atEnd(do) }
 
 // Eventually polls cond until it returns nil. If that takes longer than within, it fails the test
 // with the last error.

@@ -1,6 +1,5 @@
-//go:build mqbhooks
-
-package hook
+// Package armed makes the points of the package hook obey the environment. No release links it.
+package armed
 
 import (
 	"os"
@@ -11,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/hook"
 )
 
 // Environment variables of a test build:
@@ -27,25 +28,29 @@ import (
 //	              or full injects that fault while the file exists
 var state = struct {
 	sync.Mutex
-	armed map[string]hook
+	armed map[string]action
 	seen  map[string]int
 	off   map[string]bool
-}{armed: map[string]hook{}, seen: map[string]int{}, off: map[string]bool{}}
+}{armed: map[string]action{}, seen: map[string]int{}, off: map[string]bool{}}
 
-type hook struct {
+type action struct {
 	pass   int
 	signal syscall.Signal
 	hang   bool
 }
 
+type hooks struct{}
+
 func init() {
+	hook.Armed = hooks{}
+
 	for _, s := range strings.Split(os.Getenv("MQB_HOOK"), ",") {
 		point, action, ok := strings.Cut(s, "=")
 		if !ok {
 			continue
 		}
 
-		h := hook{pass: 1, signal: syscall.SIGKILL}
+		h := action{pass: 1, signal: syscall.SIGKILL}
 		switch action {
 		case "stop":
 			h.signal = syscall.SIGSTOP
@@ -69,7 +74,7 @@ func init() {
 }
 
 // At runs the action for this point, if this is the chosen pass.
-func At(point string) {
+func (hooks) At(point string) {
 	state.Lock()
 	h, armed := state.armed[point]
 	state.seen[point]++
@@ -104,27 +109,27 @@ func At(point string) {
 var orderDir = os.Getenv("MQB_HOOK_DIR")
 
 // takeOrder removes an order for this point. Of several processes, only one succeeds.
-func takeOrder(point string) (h hook, found bool) {
+func takeOrder(point string) (h action, found bool) {
 	switch {
 	case orderDir == "":
-		return hook{}, false
+		return action{}, false
 	case os.Remove(filepath.Join(orderDir, point+"=stop")) == nil:
-		return hook{signal: syscall.SIGSTOP}, true
+		return action{signal: syscall.SIGSTOP}, true
 	case os.Remove(filepath.Join(orderDir, point+"=kill")) == nil:
-		return hook{signal: syscall.SIGKILL}, true
+		return action{signal: syscall.SIGKILL}, true
 	}
 
-	return hook{}, false
+	return action{}, false
 }
 
 // Disabled reports whether MQB_HOOK_OFF names this guard.
-func Disabled(guard string) bool { return gateDisabled || state.off[guard] }
+func (hooks) Disabled(guard string) bool { return gateDisabled || state.off[guard] }
 
 var faultDir = os.Getenv("MQB_FAULTS")
 
 // Fault returns the error that a test injects for the device. With the fault hang, it
 // blocks.
-func Fault(device string) error {
+func (hooks) Fault(device string) error {
 	for faultDir != "" {
 		fault, _ := os.ReadFile(filepath.Join(faultDir, device)) // no file, no fault
 		switch string(fault) {

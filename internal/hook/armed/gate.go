@@ -1,0 +1,5 @@
+//go:build !mqbnofence
+
+package armed
+
+const gateDisabled = false

@@ -1,5 +1,0 @@
-//go:build mqbhooks && !mqbnofence
-
-package hook
-
-const gateDisabled = false
