@@ -1,12 +1,12 @@
 # mqb. The targets that people use:
 #   make demo       three nodes, a kill and a freeze, and a checker that counts every row
 #   make build      bin/mqbd and bin/mqbctl
-#   make test       all tests that need only Go
+#   make test       unit tests, simulations, and a cluster under a kill and a freeze; it needs only Go
 #   make test-all   also lint, the race detector and real servers; it names what it lacks
 #   make test-kafka the tests of one system with its real server, or of any package with that name
 #   make check      the loop while working: lint and tests of the packages with uncommitted changes
 #   make lint       golangci-lint with gosec, apidiff against the releases, and govulncheck
-#   make soak       long storms, full matrices and packaging; test/soak.mk lists the parts
+#   make soak       further versions and sizes, long storms and packaging; test/soak.mk lists the parts
 #   make scenarios  each scenario of docs/reference/generated/scenarios.md by name, with its result
 #   make mutants    each guard taken out, one at a time, and the test that turns red
 #   make bench      throughput, failover and fence cost, with their spread; BENCH=-peers beside other programs
@@ -21,9 +21,11 @@ ifndef GOTOOLCHAIN
 export GOTOOLCHAIN := $(shell GOTOOLCHAIN=auto $(GO) version >/dev/null 2>&1 && echo auto || echo local)
 endif
 # Programs, tests, tools and servers are all compiled as a release is. Each other set of flags would
-# compile every dependency again, which takes minutes.
+# compile every dependency again, which takes minutes. The linker drops debug information, so none is made.
 export CGO_ENABLED := 0
-export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath)
+export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false)
+# Fewer collections make compilers and linters faster.
+QUICK := GOGC=400
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -s -w -X github.com/mqbridge/mqb/cluster.Version=$(VERSION)
 DOCKER ?= docker
@@ -45,7 +47,7 @@ DIST ?= dist
 .PHONY: release packages build check test test-all tools scenarios mutants bench demo lint lint-code lint-api lint-security image up down clean
 
 build:
-	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
+	$(QUICK) $(GO) build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/mqbd ./cmd/mqbctl
 
 # Packages with uncommitted changes. Linting all that depend on them would take minutes.
 CHANGED = $(filter-out ./test/system/deploy/schema/,$(sort $(dir $(wildcard $(addprefix ./,$(shell git diff --name-only HEAD -- '*.go'; git ls-files -o --exclude-standard '*.go'))))))
@@ -57,12 +59,12 @@ check:
 lint: lint-code lint-api lint-security
 
 lint-code:
-	$(GOLANGCI) run
-	$(GO) vet -tags mqbhooks,mqbnofence ./checkpoint ./internal/hook
+	$(QUICK) $(GOLANGCI) run
+	$(GO) vet -tags mqbnofence ./checkpoint ./internal/hook/armed
 
 # The test runs test/release/apidiff, and applies the exceptions of the release.
 lint-api:
-	$(GO) test -count 1 -run '^TestGoAPI$$' ./test/release
+	$(GO) test -tags servers -vet=off -count 1 -run '^TestGoAPI$$' ./test/release
 
 # The database of govulncheck is a Go module, so it needs nothing but the module proxy.
 # make lint-security VULNDB_VERSION=latest looks for the newest findings.
@@ -78,11 +80,11 @@ test test-all: GOFLAGS += -buildvcs=false
 # Together with test-all, test omits the tests that would run again with the race detector or with more systems.
 WITH_ALL = $(filter test-all,$(MAKECMDGOALS))
 test: $(if $(WITH_ALL),tools)
-	$(GO) -C test/system/deploy/schema test -vet=off -count 1 ./...
 	$(GO) run ./test/suite $(if $(WITH_ALL),-all) plain
 
 # test/release covers lint-api.
 test-all: test lint-code lint-security
+	$(QUICK) $(GO) -C test/system/deploy/schema test -vet=off -count 1 ./...
 	$(GO) run ./test/suite -all race servers
 
 tools:
@@ -105,7 +107,7 @@ scenarios:
 	$(GO) run ./test/scenarios/run $(SCENARIOS)
 
 mutants:
-	$(GO) run ./test/mutants $(MUTANTS)
+	$(QUICK) $(GO) run ./test/mutants $(MUTANTS)
 
 bench:
 	$(GO) run ./test/bench $(BENCH)

@@ -130,6 +130,8 @@ func TestStatusTooLargeKeepsWhatIsLoud(t *testing.T) {
 }
 
 // This test uses real time, because it measures the cost of planning and writing.
+//
+//tier:all
 func TestTenThousandPartitionsArePlacedAndTakenOver(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds of both cores")

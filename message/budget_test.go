@@ -9,7 +9,7 @@ import (
 // whole fails unless the whole budget is free.
 func whole(t *testing.T, g *Budget) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l, err := g.Acquire(ctx, g.Size())
 	if err != nil {

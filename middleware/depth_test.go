@@ -6,14 +6,16 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/null"
+	"github.com/mqbridge/mqb/connectors/static"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Hazard: a small record that nests deeply takes a GiB to check against a schema.
 func TestADeeplyNestedRecordTakesLittleMemory(t *testing.T) {
-	registry := builtin.Registry()
+	registry := connectors.NewRegistry([]connectors.Type{static.Type(), null.Type()}, middleware.Types())
 	spec, err := route.DecodeRoute("r", `
 input:
   static: x

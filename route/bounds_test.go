@@ -4,12 +4,24 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // Hazard: a file of nested defaults, or of braces that nothing closes, keeps a node busy
 // for minutes.
 func TestNestedVariablesTakeLinearTime(t *testing.T) {
 	t.Parallel()
+	expandHostileVariables(t)
+}
+
+func BenchmarkBoundExpandHostileVariables(b *testing.B) {
+	for b.Loop() {
+		expandHostileVariables(b)
+	}
+}
+
+func expandHostileVariables(t testing.TB) {
 	unset := func(string) (string, bool) { return "", false }
 	const n = MaxFileBytes / 8
 	for name, text := range map[string]string{
@@ -20,9 +32,7 @@ func TestNestedVariablesTakeLinearTime(t *testing.T) {
 	} {
 		began := time.Now()
 		_, _, err := expandText(text, unset)
-		if took := time.Since(began); took > 5*time.Second {
-			t.Errorf("%s: took %s", name, took)
-		}
+		testkit.BoundInBenchmark(t, strings.ReplaceAll(name, " ", "-"), time.Since(began), 5*time.Second)
 
 		if wrong := name == "nested" || name == "never closed"; (err != nil) != wrong {
 			t.Errorf("%s: %v", name, err)

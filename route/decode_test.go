@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -140,7 +141,7 @@ func decode(t *testing.T, text string, pairs ...string) *route.File {
 	return f
 }
 
-func refuse(t *testing.T, text string, pairs ...string) route.Errors {
+func refuse(t testing.TB, text string, pairs ...string) route.Errors {
 	t.Helper()
 	_, err := route.Decode("mqb.yaml", []byte(text), testTypes{}, route.Options{LookupEnv: env(pairs...)})
 	var errs route.Errors
@@ -496,6 +497,16 @@ func manyKeys(n int) string {
 
 func TestHostileFilesAreRefusedQuickly(t *testing.T) {
 	t.Parallel()
+	refuseHostileFiles(t)
+}
+
+func BenchmarkBoundRefuseHostileFiles(b *testing.B) {
+	for b.Loop() {
+		refuseHostileFiles(b)
+	}
+}
+
+func refuseHostileFiles(t testing.TB) {
 	laughs := "a: &a [x,x,x,x,x,x,x,x,x,x]\n"
 	for c := 'b'; c <= 'k'; c++ {
 		prev := string(c - 1)
@@ -516,13 +527,10 @@ func TestHostileFilesAreRefusedQuickly(t *testing.T) {
 		"many commas":    "a: [" + strings.Repeat("1,", 1<<21-10) + "]",
 		"too large":      "input: {static: " + strings.Repeat("x", route.MaxFileBytes) + "}",
 	} {
-		t.Run(name, func(t *testing.T) {
-			start := time.Now()
-			refuse(t, text)
-			if took := time.Since(start); took > 30*time.Second {
-				t.Errorf("took %v", took)
-			}
-		})
+		t.Log(name)
+		began := time.Now()
+		refuse(t, text)
+		testkit.BoundInBenchmark(t, strings.ReplaceAll(name, " ", "-"), time.Since(began), 30*time.Second)
 	}
 }
 

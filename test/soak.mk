@@ -1,12 +1,29 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
-SOAK_PARTS := simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade
+CASE_PARTS := cases-1 cases-2 cases-3 cases-4
+SOAK_PARTS := $(CASE_PARTS) bounds simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
-.PHONY: soak rows pairs $(SOAK_PARTS:%=soak-%)
+.PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
 
 soak:
 	@test/tools.sh check soak
 	$(MAKE) --keep-going $(SOAK_PARTS:%=soak-%)
+
+# The nightly workflow starts a job for each part.
+list-soak:
+	@echo $(SOAK_PARTS)
+
+# The tests and cases behind //tier:soak. make soak-cases ONLY=kafka runs those of some packages.
+.PHONY: soak-cases
+soak-cases:
+	$(GO) run ./test/suite -all -only '$(ONLY)' soak
+
+$(CASE_PARTS:%=soak-%): soak-cases-%:
+	$(GO) run ./test/suite -all -part $*/$(words $(CASE_PARTS)) soak
+
+# The benchmarks that fail if something takes too long. They need the machine for themselves.
+soak-bounds:
+	$(SOAK_TEST) -p 1 -run '^$$' -bench '^BenchmarkBound[A-Z]' -benchtime 1x $$(grep -rl --include '*_test.go' '^func BenchmarkBound[A-Z]' . | xargs dirname | sort -u)
 
 # The cluster in simulation, with new seeds.
 SECONDS ?= 600

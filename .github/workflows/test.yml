@@ -24,17 +24,5 @@ jobs:
       GOTOOLCHAIN: auto
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/cache@v4
-        with:
-          path: |
-            /go/pkg/mod
-            ~/.cache
-          key: test-${{ hashFiles('**/go.sum', 'test/harness/*.go') }}
-          restore-keys: test-
-      - name: Install micromamba
-        shell: bash
-        run: |
-          apt-get update -qq
-          apt-get install -y -qq bzip2
-          curl -fsSL https://micro.mamba.pm/api/micromamba/linux-64/latest | tar -xj -C /usr/local bin/micromamba
+      - uses: ./.github/actions/prepare
       - run: .ci/run

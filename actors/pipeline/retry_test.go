@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors/http"
+	"github.com/mqbridge/mqb/connectors/static"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
@@ -249,7 +250,8 @@ func TestASpentRetryGoesToTheDLQ(t *testing.T) {
 
 func TestANewSecretEndsTheRunInsteadOfFillingTheDLQ(t *testing.T) {
 	t.Setenv("MQB_TEST_TOKEN", "first")
-	spec, err := route.DecodeRoute("r", `{input: {static: x}, output: {http: {url: "http://a:${secret:env:MQB_TEST_TOKEN}@host"}}, exit_on_empty: true}`, builtin.Registry())
+	registry := connectors.NewRegistry([]connectors.Type{static.Type(), http.Type()}, nil)
+	spec, err := route.DecodeRoute("r", `{input: {static: x}, output: {http: {url: "http://a:${secret:env:MQB_TEST_TOKEN}@host"}}, exit_on_empty: true}`, registry)
 	if err == nil {
 		spec, err = spec.WithSecrets()
 	}

@@ -9,7 +9,9 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
-	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -31,7 +33,8 @@ func TestIdlePartitionFollowsANewPosition(t *testing.T) {
 		})
 	}
 
-	node := start(t, host.Config{Registry: builtin.Registry(), DataDir: t.TempDir()})
+	registry := connectors.NewRegistry([]connectors.Type{file.Type(), sqlx.Type()}, nil)
+	node := start(t, host.Config{Registry: registry, DataDir: t.TempDir()})
 	_, err := node.Apply(t.Context(), fmt.Appendf(nil, `routes: {r: {input: {file: {path: %q, format: raw}},
   output: {sqlx: {url: "sqlite://%s", table: t, insert_query: "INSERT INTO t VALUES (${payload})"}}}}`, in, out), catalog.ApplyOptions{})
 	must(t, err)

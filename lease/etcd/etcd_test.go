@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/leasetest"
 	"github.com/mqbridge/mqb/test/harness"
@@ -81,7 +82,7 @@ func (w *cable) set(cut bool) {
 	}
 }
 
-func open(t *testing.T, o Options) *Coordinator {
+func open(t testing.TB, o Options) *Coordinator {
 	t.Helper()
 	c, err := Open(t.Context(), o)
 	if err != nil {
@@ -96,13 +97,13 @@ func open(t *testing.T, o Options) *Coordinator {
 	return c
 }
 
-func within(t *testing.T) context.Context {
+func within(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func put(t *testing.T, c lease.Coordinator, key, value string) int64 {
+func put(t testing.TB, c lease.Coordinator, key, value string) int64 {
 	t.Helper()
 	r, err := c.Txn(within(t), nil, []lease.Op{lease.Put(key, []byte(value))})
 	if err != nil {
@@ -112,7 +113,7 @@ func put(t *testing.T, c lease.Coordinator, key, value string) int64 {
 	return r.Revision
 }
 
-func get(t *testing.T, c lease.Coordinator, key string) string {
+func get(t testing.TB, c lease.Coordinator, key string) string {
 	t.Helper()
 	kv, _, err := c.Get(within(t), key)
 	if err != nil {
@@ -127,7 +128,7 @@ func get(t *testing.T, c lease.Coordinator, key string) string {
 }
 
 // conformance runs the suite with three clients that know all members.
-func conformance(t *testing.T, members int) {
+func conformance(t testing.TB, members int) {
 	leasetest.Run(t, func(t *testing.T) *leasetest.Harness {
 		cluster := harness.Etcd(t, members)
 		h := &leasetest.Harness{TTL: time.Second, HistoryEvents: testHistory, Compact: func(t *testing.T) { cluster.Compact(t) }}
@@ -162,12 +163,12 @@ func TestConformanceOfOneMember(t *testing.T) { conformance(t, 1) }
 func TestConformanceOfThreeMembers(t *testing.T) { conformance(t, 3) }
 
 // session returns a node's session with a short TTL and a key bound to its lease.
-func session(t *testing.T, c lease.Coordinator, key string) *lease.Session {
+func session(t testing.TB, c lease.Coordinator, key string) *lease.Session {
 	t.Helper()
 	return sessionOf(t, c, key, lease.MinTTL)
 }
 
-func sessionOf(t *testing.T, c lease.Coordinator, key string, ttl time.Duration) *lease.Session {
+func sessionOf(t testing.TB, c lease.Coordinator, key string, ttl time.Duration) *lease.Session {
 	t.Helper()
 	s, err := lease.NewSession(c, lease.SessionOptions{
 		TTL: ttl, Log: slog.New(slog.DiscardHandler),
@@ -195,7 +196,7 @@ func sessionOf(t *testing.T, c lease.Coordinator, key string, ttl time.Duration)
 }
 
 // awaitGate waits until the gate is open or closed.
-func awaitGate(t *testing.T, s *lease.Session, open bool) {
+func awaitGate(t testing.TB, s *lease.Session, open bool) {
 	t.Helper()
 	ctx := within(t)
 	for {
@@ -213,7 +214,7 @@ func awaitGate(t *testing.T, s *lease.Session, open bool) {
 }
 
 // mirror mirrors a prefix until the test ends.
-func mirror(t *testing.T, c lease.Coordinator, prefix string) *lease.Mirror {
+func mirror(t testing.TB, c lease.Coordinator, prefix string) *lease.Mirror {
 	t.Helper()
 	m := lease.NewMirror(c, prefix, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(context.Background())
@@ -230,7 +231,7 @@ func mirror(t *testing.T, c lease.Coordinator, prefix string) *lease.Mirror {
 	return m
 }
 
-func awaitMirror(t *testing.T, m *lease.Mirror, ok func(lease.Snapshot) bool) {
+func awaitMirror(t testing.TB, m *lease.Mirror, ok func(lease.Snapshot) bool) {
 	t.Helper()
 	ctx := within(t)
 	for {
@@ -255,6 +256,16 @@ func shows(key, value string) func(lease.Snapshot) bool {
 }
 
 func TestANewLeaderTakesOverAndNothingIsLost(t *testing.T) {
+	replaceLeader(t)
+}
+
+func BenchmarkBoundReplaceLeader(b *testing.B) {
+	for b.Loop() {
+		replaceLeader(b)
+	}
+}
+
+func replaceLeader(t testing.TB) {
 	cluster := harness.Etcd(t, 3)
 	c := open(t, Options{Endpoints: cluster.Endpoints()})
 	const ttl = 3 * lease.MinTTL // an election takes a second, or two on a busy machine
@@ -284,11 +295,7 @@ func TestANewLeaderTakesOverAndNothingIsLost(t *testing.T) {
 		}
 	}
 
-	took := time.Since(killed)
-	t.Logf("a new leader answered %v after the old one was killed", took.Round(time.Millisecond))
-	if took > 20*time.Second {
-		t.Errorf("no leader for %v", took)
-	}
+	testkit.BoundInBenchmark(t, "election", time.Since(killed), 20*time.Second)
 
 	awaitMirror(t, m, shows("/n", "after"))
 	// The lease lives for at least one TTL after its leader, so the session keeps it.
@@ -348,6 +355,16 @@ func TestATransactionWhoseAnswerIsLostIsNotSentAgain(t *testing.T) {
 
 // The outage is longer than the TTL.
 func TestAnOutageOfAllMembersClosesTheGateAndEndsByItself(t *testing.T) {
+	outlastOutage(t)
+}
+
+func BenchmarkBoundOutlastOutage(b *testing.B) {
+	for b.Loop() {
+		outlastOutage(b)
+	}
+}
+
+func outlastOutage(t testing.TB) {
 	cluster := harness.Etcd(t, 3)
 	c := open(t, Options{Endpoints: cluster.Endpoints()})
 	s := session(t, c, "/node")
@@ -384,17 +401,13 @@ func TestAnOutageOfAllMembersClosesTheGateAndEndsByItself(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 
-		if took := time.Since(begin); took > 20*time.Second {
-			t.Errorf("%s took %v with a deadline of 1 s", name, took)
-		}
+		testkit.BoundInBenchmark(t, name, time.Since(begin), 20*time.Second)
 	}
 
 	cluster.Start(t)
 	up := time.Now()
 	awaitGate(t, s, true)
-	if took := time.Since(up); took > 30*time.Second {
-		t.Errorf("the gate opened %v after etcd was back", took)
-	}
+	testkit.BoundInBenchmark(t, "return", time.Since(up), 30*time.Second)
 
 	// Writes during the outage must never arrive.
 	if got := get(t, c, "/n"); got != "before" {
@@ -475,7 +488,7 @@ func TestCompactionWhileAWatcherIsBehindLosesNothing(t *testing.T) {
 }
 
 // shortly returns a context for calls that nobody answers.
-func shortly(t *testing.T) context.Context {
+func shortly(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	t.Cleanup(cancel)
 	return ctx

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 // node is one member that can be disconnected from the network.
 type node struct {
 	*Engine
-	t        *testing.T
+	t        testing.TB
 	options  Options
 	listener net.Listener
 	http     net.Listener
@@ -42,7 +42,7 @@ type node struct {
 	open  map[net.Conn]struct{}
 }
 
-func newNode(t *testing.T, name, dir string, options Options) *node {
+func newNode(t testing.TB, name, dir string, options Options) *node {
 	t.Helper()
 	node := &node{t: t, options: options, open: map[net.Conn]struct{}{}}
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", testkit.FreePort(t)))
@@ -159,7 +159,7 @@ func (l *cuttableListener) Accept() (net.Conn, error) {
 	}
 }
 
-func waitUntil(t *testing.T, what string, ok func() bool) {
+func waitUntil(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.After(time.Minute)
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -174,7 +174,7 @@ func waitUntil(t *testing.T, what string, ok func() bool) {
 }
 
 // newCluster starts count members. The first one creates the group.
-func newCluster(t *testing.T, count int, options Options) []*node {
+func newCluster(t testing.TB, count int, options Options) []*node {
 	t.Helper()
 	dir := t.TempDir()
 	var nodes []*node
@@ -196,14 +196,14 @@ func newCluster(t *testing.T, count int, options Options) []*node {
 	return nodes
 }
 
-func waitForVoters(t *testing.T, node *node, want int) {
+func waitForVoters(t testing.TB, node *node, want int) {
 	t.Helper()
 	waitUntil(t, fmt.Sprintf("%d voters", want), func() bool { return len(node.voters()) == want })
 }
 
 // waitForLeader waits until the nodes agree on a leader. It returns the leader and the
 // others.
-func waitForLeader(t *testing.T, nodes []*node) (*node, []*node) {
+func waitForLeader(t testing.TB, nodes []*node) (*node, []*node) {
 	t.Helper()
 	var found *node
 	var rest []*node
@@ -227,7 +227,7 @@ func waitForLeader(t *testing.T, nodes []*node) (*node, []*node) {
 	return found, rest
 }
 
-func put(t *testing.T, coordinator lease.Coordinator, key, value string) int64 {
+func put(t testing.TB, coordinator lease.Coordinator, key, value string) int64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -239,7 +239,7 @@ func put(t *testing.T, coordinator lease.Coordinator, key, value string) int64 {
 	return result.Revision
 }
 
-func get(t *testing.T, coordinator lease.Coordinator, key string) string {
+func get(t testing.TB, coordinator lease.Coordinator, key string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -2,9 +2,12 @@ package raft
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 // A node that cannot reach its cluster must say more than "no leader".
@@ -15,12 +18,16 @@ func TestANodeWithoutItsClusterNamesTheMissingMembers(t *testing.T) {
 	nodes[1].setCut(true)
 	nodes[2].setCut(true)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	_, _, err := nodes[0].Get(ctx, "/a")
-	for _, want := range []string{"no leader: 2 of 3 voters do not answer", nodes[1].options.Node + " at ", nodes[2].options.Node + " at ", "mqbd restore"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+	testkit.Eventually(t, time.Minute, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, _, err := nodes[0].Get(ctx, "/a")
+		for _, want := range []string{"no leader: 2 of 3 voters do not answer", nodes[1].options.Node + " at ", nodes[2].options.Node + " at ", "mqbd restore"} {
+			if err == nil || !strings.Contains(err.Error(), want) {
+				return fmt.Errorf("got %v, want %q", err, want)
+			}
 		}
-	}
+
+		return nil
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/leasetest"
 )
@@ -65,6 +66,16 @@ func TestANewLeaderTakesOverAndNothingIsLost(t *testing.T) {
 	}
 
 	t.Parallel()
+	replaceLeader(t)
+}
+
+func BenchmarkBoundReplaceLeader(b *testing.B) {
+	for b.Loop() {
+		replaceLeader(b)
+	}
+}
+
+func replaceLeader(t testing.TB) {
 	nodes := newCluster(t, 3, Options{})
 	old, rest := waitForLeader(t, nodes)
 	ctx := t.Context()
@@ -89,11 +100,7 @@ func TestANewLeaderTakesOverAndNothingIsLost(t *testing.T) {
 		t.Fatalf("the new leader knows %q", value)
 	}
 
-	took := time.Since(cut)
-	t.Logf("a new leader answered %v after the old one was cut off", took)
-	if took > 20*time.Second {
-		t.Errorf("no leader for %v", took)
-	}
+	testkit.BoundInBenchmark(t, "election", time.Since(cut), 20*time.Second)
 
 	if _, err := rest[1].KeepAlive(ctx, held); err != nil {
 		t.Fatalf("the lease did not survive its leader: %v", err)
@@ -125,6 +132,16 @@ func (n *node) State() string { return n.raft.Load().State().String() }
 
 func TestALeaderCutOffAnswersNothing(t *testing.T) {
 	t.Parallel()
+	askCutOffLeader(t)
+}
+
+func BenchmarkBoundAskCutOffLeader(b *testing.B) {
+	for b.Loop() {
+		askCutOffLeader(b)
+	}
+}
+
+func askCutOffLeader(t testing.TB) {
 	nodes := newCluster(t, 3, Options{})
 	old, rest := waitForLeader(t, nodes)
 	id, err := old.Grant(t.Context(), time.Minute)
@@ -150,9 +167,7 @@ func TestALeaderCutOffAnswersNothing(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 
-		if took := time.Since(begin); took > 8*time.Second {
-			t.Errorf("%s took %v with a deadline of 400 ms", name, took)
-		}
+		testkit.BoundInBenchmark(t, name, time.Since(begin), 8*time.Second)
 	}
 
 	waitUntil(t, "a successor", func() bool { name, _ := rest[0].Leader(); return name != "" && name != old.options.Node })

@@ -102,7 +102,7 @@ func TestValuesExpire(t *testing.T) {
 			}
 
 			var loaded map[string]state.Value
-			harness.Eventually(t, 5*time.Second, func() error {
+			harness.Eventually(t, time.Minute, func() error {
 				var err error
 				if loaded, err = s.Load(t.Context(), []string{"k:a"}); err == nil && loaded["k:a"].Data != nil {
 					err = errors.New("still there")

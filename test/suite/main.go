@@ -3,22 +3,29 @@
 //
 //	plain    the tests that need only Go
 //	race     with -all, those of them that run with the race detector instead
-//	servers  the tests behind the build tag servers; with -all, also those with only some local cases
+//	servers  the tests behind the build tag servers or //tier:all; with -all, also those with only some local cases
+//	soak     the tests and cases behind //tier:soak
+//
+// CONTRIBUTING.md explains the tags and directives.
 package main
 
 import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"regexp"
 	"syscall"
+	"time"
 )
 
 var (
 	only      = flag.String("only", "", "a regular `expression` that a package's directory must match")
-	isAll     = flag.Bool("all", false, "divide the tests among all three stages")
+	isAll     = flag.Bool("all", false, "divide the tests among all stages")
+	part      = flag.String("part", "1/1", "run only this `part` of the packages, such as 2/3")
+	isList    = flag.Bool("list", false, "print the stage of each test, and run none")
 	eventsDir = flag.String("events", os.Getenv("MQB_TEST_REPORT"), "`directory` that keeps the events of go test -json")
 )
 
@@ -49,17 +56,43 @@ func run(stages []string) error {
 		return err
 	}
 
+	if jobs, err = takePart(jobs, *part); err != nil {
+		return err
+	}
+
+	if *isList {
+		for _, next := range jobs {
+			for _, name := range next.tests {
+				fmt.Println(next.stage, next.dir, name)
+			}
+		}
+
+		return nil
+	}
+
+	return runJobs(ctx, jobs, os.Stdout)
+}
+
+func runJobs(ctx context.Context, jobs []job, out io.Writer) error {
 	scratch, err := offerScratch()
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(scratch)
 
-	results := &report{out: os.Stdout}
+	began := time.Now()
+	fmt.Fprintf(out, "building the tests in %s, which takes a few minutes the first time\n", binaryDir)
+	if err := buildJobs(ctx, jobs, scratch); err != nil {
+		return err
+	}
+
+	built, results := time.Now(), &report{out: out}
 	runSideBySide(ctx, jobs, func(next job) { results.add(next.run(ctx, *eventsDir)) })
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
+
+	fmt.Fprintf(out, "\n%.0f s to build, %.0f s to run\n", built.Sub(began).Seconds(), time.Since(built).Seconds())
 
 	return results.finish()
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"go/build"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,9 +13,12 @@ import (
 )
 
 // concurrent matches the packages where goroutines meet.
-var concurrent = regexp.MustCompile(`^((message|actors|cluster|middleware|internal/hook)(/.*)?|lease(/(kv|leasetest|memory|raft))?|checkpoint(/(memory|coordinator))?)$`)
+var concurrent = regexp.MustCompile(`^((message|actors|cluster|middleware)(/.*)?|lease(/(kv|leasetest|memory|raft))?|checkpoint(/(memory|coordinator))?)$`)
 
-// withoutRace has tests of concurrent packages that belong to the stage plain.
+// sequential is among them by its path, but only computes.
+const sequential = "cluster/plan"
+
+// withoutRace has tests of concurrent packages that run without the race detector.
 var withoutRace = []string{
 	"TestAFullRestartAtNewAddressesKeepsEverything",  // the detector sees a race of a library
 	"TestTenThousandPartitionsArePlacedAndTakenOver", // it would take over a minute
@@ -30,11 +31,9 @@ var slowest = []string{
 	"test/system/pairs", "test/system/rows", "test/system/console", "test/simulation", "test/system/tutorial", "test/system/histories",
 }
 
-var testFunction = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Example)\w*)\(.*(\n\tharness\.LocalCases\()?`)
-
 // planJobs returns the jobs of the stages, for the module in the working directory.
 func planJobs(ctx context.Context, stages []string, wanted *regexp.Regexp, isAll bool) ([]job, error) {
-	list := exec.CommandContext(ctx, "go", "list", "-find", "-tags", "servers", "-f", ".{{slice .ImportPath (len .Module.Path)}}", "./...")
+	list := exec.CommandContext(ctx, "go", "list", "-find", "-tags", "servers", "-f", ".{{slice .ImportPath (len .Module.Path)}}:{{.ImportPath}}", "./...")
 	list.Stderr = os.Stderr
 	dirs, err := list.Output()
 	if err != nil {
@@ -42,12 +41,13 @@ func planJobs(ctx context.Context, stages []string, wanted *regexp.Regexp, isAll
 	}
 
 	var jobs []job
-	for dir := range strings.FieldsSeq(string(dirs)) {
+	for line := range strings.FieldsSeq(string(dirs)) {
+		dir, importPath, _ := strings.Cut(line, ":")
 		if dir = filepath.Clean(dir); !wanted.MatchString(dir) {
 			continue
 		}
 
-		all, err := packageJobs(dir, isAll)
+		all, err := packageJobs(dir, filepath.Base(importPath), isAll)
 		if err != nil {
 			return nil, err
 		}
@@ -66,83 +66,55 @@ func planJobs(ctx context.Context, stages []string, wanted *regexp.Regexp, isAll
 	return jobs, nil
 }
 
-// packageJobs gives each test of a package to one job. isAll says that the stage servers runs too.
-func packageJobs(dir string, isAll bool) ([]job, error) {
-	untagged, mixed, err := testNames(dir)
+// packageJobs gives each test of a package to one job. isAll says that the stages race and servers run too.
+func packageJobs(dir, name string, isAll bool) ([]job, error) {
+	tests, usesPrograms, err := readTests(dir)
 	if err != nil {
 		return nil, err
-	}
-
-	all, _, err := testNames(dir, "servers")
-	if err != nil {
-		return nil, err
-	}
-
-	stages := map[string][]string{}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(all, untagged...)))) {
-		stage := "plain"
-		switch {
-		case !slices.Contains(untagged, name), isAll && slices.Contains(mixed, name):
-			stage = "servers"
-		case isAll && concurrent.MatchString(dir) && !slices.Contains(withoutRace, name):
-			stage = "race"
-		}
-
-		stages[stage] = append(stages[stage], name)
 	}
 
 	var jobs []job
-	for _, stage := range slices.Sorted(maps.Keys(stages)) {
-		jobs = append(jobs, job{stage: stage, dir: dir, tests: stages[stage], race: stage != "plain" && concurrent.MatchString(dir)})
+	add := func(stage string, race bool, run, skip []string) {
+		i := slices.IndexFunc(jobs, func(j job) bool { return j.stage == stage && j.race == race })
+		if i < 0 {
+			i, jobs = len(jobs), append(jobs, job{stage: stage, dir: dir, name: name, race: race, usesPrograms: usesPrograms})
+		}
+
+		jobs[i].tests, jobs[i].omitted = append(jobs[i].tests, run...), append(jobs[i].omitted, skip...)
+	}
+
+	for _, next := range tests {
+		race := isAll && concurrent.MatchString(dir) && dir != sequential && !slices.Contains(withoutRace, next.name)
+		stage := "plain"
+		switch {
+		case next.tier == "soak":
+			add("soak", race, []string{next.name}, nil)
+			continue
+		case next.needsServers, isAll && next.hasLocalCases, next.tier == "all" && !race:
+			stage = "servers"
+		case race:
+			stage = "race"
+		}
+
+		add(stage, race, []string{next.name}, next.soakCases)
+		if len(next.soakCases) > 0 {
+			add("soak", race, next.soakCases, nil)
+		}
 	}
 
 	return jobs, nil
 }
 
-// testNames returns the tests that a package has with these build tags, and those of them that call harness.LocalCases.
-func testNames(dir string, tags ...string) (names, mixed []string, err error) {
-	paths, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
-	if err != nil {
-		return nil, nil, err
+// takePart deals the jobs out in turn, and returns those of one part, such as 2/3.
+func takePart(jobs []job, part string) (taken []job, err error) {
+	var number, parts int
+	if _, err := fmt.Sscanf(part, "%d/%d", &number, &parts); err != nil || number < 1 || number > parts {
+		return nil, fmt.Errorf("-part %q is not a part such as 2/3", part)
 	}
 
-	compiler := build.Default
-	compiler.BuildTags = tags
-
-	for _, path := range paths {
-		isBuilt, err := compiler.MatchFile(dir, filepath.Base(path))
-		if err != nil {
-			return nil, nil, err
-		}
-
-		if !isBuilt {
-			continue
-		}
-
-		source, err := os.ReadFile(path)
-		if err != nil {
-			return nil, nil, err
-		}
-
-		if !isEachCallFirst(string(source)) {
-			return nil, nil, fmt.Errorf("%s: harness.LocalCases must be the first line of its test", path)
-		}
-
-		for _, match := range testFunction.FindAllStringSubmatch(string(source), -1) {
-			if match[1] != "TestMain" {
-				names = append(names, match[1])
-			}
-
-			if match[2] != "" {
-				mixed = append(mixed, match[1])
-			}
-		}
+	for i := number - 1; i < len(jobs); i += parts {
+		taken = append(taken, jobs[i])
 	}
 
-	return names, mixed, nil
-}
-
-// isEachCallFirst guards against a call that testFunction misses, whose other cases would never run.
-func isEachCallFirst(source string) bool {
-	return !strings.Contains(testFunction.ReplaceAllString(source, ""), "\tharness.LocalCases(")
+	return taken, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +13,10 @@ import (
 )
 
 // event is a line of go test -json.
-type event struct{ Action, Test, Output, Key, Value string }
+type event struct {
+	Action, Test, Output, Key, Value string
+	Elapsed                          float64
+}
 
 // report prints a line for each job, the output of tests that didn't pass, and the sums. Safe for
 // concurrent use.
@@ -23,6 +27,7 @@ type report struct {
 	passed, failed, skipped int
 	problems                []string
 	outcomes                []string
+	costs                   costs
 }
 
 func (r *report) add(ended result) {
@@ -36,6 +41,8 @@ func (r *report) add(ended result) {
 		if json.Unmarshal(line, &next) != nil {
 			next.Output = string(line)
 		}
+
+		r.costs.add(ended.dir, next)
 
 		switch {
 		case next.Output != "":
@@ -55,7 +62,14 @@ func (r *report) add(ended result) {
 		}
 	}
 
-	// A compiler error, a time-out or a leaked goroutine fails no single test.
+	if ended.err == nil && len(r.problems) == earlier {
+		for _, pattern := range ended.missingTests(slices.Collect(maps.Keys(hasPassed))) {
+			r.failed++
+			r.problems = append(r.problems, ended.dir+": no test matches "+pattern+" (check its //tier directive)")
+		}
+	}
+
+	// A time-out or a leaked goroutine fails no single test.
 	isUnexplained := ended.err != nil && len(r.problems) == earlier
 	if isUnexplained {
 		r.failed++
@@ -92,6 +106,8 @@ func outcomeRow(value string) string {
 
 // finish prints the sums, and returns an error unless all tests have passed.
 func (r *report) finish() error {
+	r.costs.print(r.out)
+
 	if len(r.outcomes) > 0 {
 		slices.Sort(r.outcomes)
 		table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)

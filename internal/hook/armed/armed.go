@@ -45,13 +45,13 @@ func init() {
 	hook.Armed = hooks{}
 
 	for _, s := range strings.Split(os.Getenv("MQB_HOOK"), ",") {
-		point, action, ok := strings.Cut(s, "=")
+		point, verb, ok := strings.Cut(s, "=")
 		if !ok {
 			continue
 		}
 
 		h := action{pass: 1, signal: syscall.SIGKILL}
-		switch action {
+		switch verb {
 		case "stop":
 			h.signal = syscall.SIGSTOP
 		case "hang":

@@ -1,4 +1,4 @@
-package route_test
+package builtin_test
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 )
 
 // Decode reads a file of routes, and Infer says what each of them guarantees.
-func ExampleInfer() {
+func ExampleRegistry() {
 	decoded, err := route.Decode("orders.yaml", []byte(`
 routes:
   orders:
@@ -31,7 +31,7 @@ routes:
 }
 
 // An error names the place and suggests a fix.
-func ExampleDecode() {
+func ExampleRegistry_typo() {
 	_, err := route.Decode("typo.yaml", []byte("routes:\n  r:\n    input: {kafak: {topic: orders}}\n"), builtin.Registry(), route.Options{})
 	fmt.Println(err)
 	// Output: typo.yaml:3:13: route r: input.kafak: unknown endpoint (did you mean "kafka"?)
