@@ -393,17 +393,13 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))
 	}
 
-	if _, ok := connectors.As[checkpointedReader](run.Reader); ok {
+	if _, ok := connectors.As[connectors.CheckpointedReader](run.Reader); ok {
 		run.Unpositioned = false
 	}
 
 	a.view.countSteps(rt, run)
 	return nil
 }
-
-// checkpointedReader is a reader that resumes at its position, although its source may declare redelivery.
-// Some sources learn only from their server that they read a log.
-type checkpointedReader interface{ NeedsCheckpoint() }
 
 // prepareLegs connects to the outputs. After an error it returns what was opened.
 func prepareLegs(ctx context.Context, rt *runtime, partition connectors.Partition) (legs []*openLeg, err error) {

@@ -10,12 +10,6 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 )
 
-// lockFinder is a source or a sink that can ask its server why the route's calls wait.
-type lockFinder interface {
-	// FindLock returns a cause of the kind Locked, or none. It must not disturb the call that waits.
-	FindLock(ctx context.Context) (cause.Cause, error)
-}
-
 // The server is asked at lockInterval. The question may have to wait for a connection that a locked call holds.
 const lockInterval, lockTimeout = 5 * time.Second, 15 * time.Second
 
@@ -27,7 +21,7 @@ type routePart struct {
 
 // waitState is what a partitionView knows about calls without an answer.
 type waitState struct {
-	finders map[routePart]lockFinder // nil between attempts
+	finders map[routePart]connectors.LockFinder // nil between attempts
 	// seen is the start of the call that was late at the last look, or zero.
 	seen time.Time
 	// lock is the last answer of a finder, to a question that was asked at askedAt.
@@ -38,11 +32,11 @@ type waitState struct {
 
 // setLockFinders tells the view whom to ask about locks. rt is nil when the attempt has ended.
 func (v *partitionView) setLockFinders(rt *runtime) {
-	var finders map[routePart]lockFinder
+	var finders map[routePart]connectors.LockFinder
 	add := func(part routePart, component any) {
-		if finder, ok := connectors.As[lockFinder](component); ok {
+		if finder, ok := connectors.As[connectors.LockFinder](component); ok {
 			if finders == nil {
-				finders = map[routePart]lockFinder{}
+				finders = map[routePart]connectors.LockFinder{}
 			}
 
 			finders[part] = finder
@@ -100,7 +94,7 @@ func (v *partitionView) checkWaits() {
 	}
 }
 
-func (v *partitionView) askForLock(finder lockFinder, part routePart) {
+func (v *partitionView) askForLock(finder connectors.LockFinder, part routePart) {
 	ctx, cancel := context.WithTimeout(v.node.ctx, lockTimeout)
 	defer cancel()
 
@@ -131,7 +125,7 @@ func (v *partitionView) askForLock(finder lockFinder, part routePart) {
 }
 
 // findLock turns a panic of the connector into an error, since no run supervises this call.
-func findLock(ctx context.Context, finder lockFinder) (lock cause.Cause, err error) {
+func findLock(ctx context.Context, finder connectors.LockFinder) (lock cause.Cause, err error) {
 	defer func() {
 		if v := recover(); v != nil {
 			err = fmt.Errorf("panic: %v", v)

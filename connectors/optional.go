@@ -1,22 +1,169 @@
 package connectors
 
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
 // As returns a Source or a Reader as an optional interface, also from inside of wrappers. A
-// wrapper has the method Unwrap() Source or Unwrap() Reader, which returns what it wraps. It
-// implements an optional interface itself if it has to change the calls.
-//
-// These are all optional interfaces. Those with a capability must agree with it, see Declared.
-//
-//	Config      StoreSharer
-//	Source      Connector, Warner, RowCounter, Backlogger, Seeker, TimeSeeker, TimeChecker, Splitter (Split), LeftoverLister
-//	Reader      AnswerReader, CallReader (Callers), CallServer, Finisher, WaitCounter
-//	Sink        TxSink (RepeatByTransaction), StateOwner, LeftoverLister
-//	Writer      TxWriter (RepeatByTransaction), LoadWriter (Load), PartWriter (RepeatByName),
-//	            PlainWriter, StatefulWriter (RepeatByTruncation), ReplyWriter (Answers),
-//	            ConcurrentWriter, BulkWriter, AheadWriter, CommitObserver, CommitPacer, PartRevoker, PartMatcher, DirectWriter (Direct)
-//	Txn         DeadLetterTxn
-//	Middleware  Holder (ShapeHold), Settler, Answerer
-//
+// wrapper has the method Unwrap, and implements an optional interface itself if it has to change the calls.
 // A run never unwraps a CallServer, a sink or a writer, because the records would bypass the wrapper.
+//
+// An input needs only a [Source] and its [Reader]. An output needs a [Sink], its [Prepared] connection and one
+// kind of [Writer]: a PlainWriter, a PartWriter, or a TxWriter with its [Txn]. See examples/lines.
+//
+// All optional interfaces follow, each with the part that implements it. A capability in parentheses must be
+// declared too, see [Declared]. A star marks an internal one. Assert each that you implement, because a method
+// with a wrong name or signature is never called:
+//
+//	var _ connectors.Seeker = (*source)(nil)
+//
+// How are the settings read and checked?
+//
+//	route.Validator            config        has rules beyond its tags
+//	route.PlainValidator       config        has the same rules on both sides
+//	route.Remarker             config        warns of settings without an effect
+//	route.ScalarConfig         config        accepts a single value
+//	route.KeyNoter             config        tells written keys from defaults
+//	route.EmptyKeyNoter        config        tells empty keys from missing ones
+//	route.FileChecker          config        checks the files that a step names
+//	route.FirstDefaultsKeeper  config        keeps the defaults of the first release
+//
+// Where does reading start, and when is it done?
+//
+//	Connector                  Source        connects before the previous run is ended
+//	Splitter                   Source        divides its data once (Split)
+//	Seeker                     Source        finds a position that a person names
+//	TimeSeeker                 Source        finds the position of a time (Timed)
+//	TimeChecker                Source        may refuse a time
+//	RowCounter                 Source        knows when its row numbers are stable
+//	CheckpointedReader         Reader        has its positions stored, although it declares redelivery
+//	Finisher                   Reader        waits until its acknowledgements have taken effect
+//	WaitCounter                Reader        isn't idle while it waits for memory
+//
+// What happens to a write that is repeated after a crash?
+//
+//	PlainWriter                Writer        writes it again; start with this one
+//	route.KeyedOutput          config        names the key by which the system absorbs it
+//	StatefulWriter             Writer        first removes what wasn't committed (RepeatByTruncation)
+//	StateOwner                 Sink          recognizes the state of such a writer
+//	CommitObserver             Writer        learns that its state is stored
+//	Completer                  Writer        makes committed records visible later
+//	TxSink                     Sink          stores the positions itself (RepeatByTransaction)
+//	TxWriter                   Writer        commits rows with their position (RepeatByTransaction)
+//	LoadWriter                 Writer        commits once, at the end of the input (Load)
+//	PartWriter                 Writer        names immutable parts by position (RepeatByName)
+//	PartSetWriter              Writer        makes several parts at once
+//	PartRevoker                Writer        gives up a promised part
+//	PartMatcher                Writer        recognizes a part by its content
+//	route.PartsChooser         config        lets the route decide whether it writes parts
+//
+// How large and how frequent are writes?
+//
+//	BulkWriter                 Writer        wants batches joined
+//	AheadWriter                Writer        encodes the next batch during a write
+//	ConcurrentWriter           Writer        takes several writes at once
+//	CommitPacer                Writer        needs time between commits
+//	SmallTxnWriter             Writer        wants small transactions
+//
+// Does anyone wait for an answer?
+//
+//	AnswerReader               Reader        passes replies to callers
+//	CallReader                 Reader        also tells them of refusals (Callers)
+//	CallServer                 Reader        serves them concurrently
+//	ReplyWriter                Writer        returns the system's replies (Answers, Replies)
+//	LookupService              config        works differently for a lookup
+//
+// Can it hold dead letters?
+//
+//	route.LetterTaker          config        refuses to be the dlq of some routes
+//	DeadLetterTxn              Txn           commits them with the rows
+//	letter.Store               Sink          reads and removes them
+//	letter.Scanner             Sink          counts them cheaply
+//	letter.Identifier          Sink          tells apart dlqs of the same name
+//	letter.Diverter            Sink          replays them to another target
+//
+// What do its records look like?
+//
+//	ColumnLister               Source        names its columns before it reads
+//	ResultSource               Source        knows the columns of an empty result
+//	route.FieldNeeder          config        needs certain fields
+//	route.ChangeApplier        config        applies updates and deletes by key
+//	route.DeleteIgnorer        config        keeps deleted rows
+//	route.CSVReporter          config        depends on the order of fields
+//	route.CellReporter         config        reads texts without a type
+//	route.NotationReporter     config        has settings for numbers and dates
+//	route.BlankLineReporter    config        reads blank lines as records
+//	route.RawReporter          config        writes payloads without escapes
+//
+// Would a route read its own output?
+//
+//	route.LoopDetector         config        compares itself with an output
+//	fileconfig.PathSampler*    config        names the files that it writes
+//	loop.Input*                Source        compares its tables with that of an output
+//	loop.Output*               Sink          names its table
+//	loop.Watcher*              Sink          learns its tables from the records
+//
+// What does an operator see?
+//
+//	Backlogger                 Source        measures the lag without a reader
+//	LogHolder                  Source        measures the log that its server keeps
+//	Warner                     Source        warns of what its server hides
+//	LeftoverLister             Source, Sink  names what outlasts a deleted route
+//	LockFinder                 Source, Sink  finds the lock that a call waits for
+//	ConnectionSharer           config        counts its connections to a server
+//	StoreSharer                config        shares its checkpoint store with other outputs
+//	route.PreviewConfig        config        has other settings for a preview
+//	route.SystemTitler         config        names its system
+//	route.Summarizer           config        introduces its generated page
+//
+// Does it contain other endpoints, or move records by itself?
+//
+//	SourceWrapper              Source        wraps a source
+//	ReaderWrapper              Reader        wraps a reader
+//	route.InputWrapper         config        contains one input
+//	route.InputLister          config        contains several inputs
+//	route.Composed             config        passes messages to other outputs
+//	route.Chooser              config        picks one of them for each message
+//	route.Requester            config        passes on the reply of a service
+//	DirectWriter               Writer        reads the input itself, as a sync does (Direct)
+//	SyncReporter               Source        reports the progress of a sync
+//	route.OutputChecker        config        refuses some targets of a sync
+//	OutboxSink                 Sink          stores a shared outbox
+//	OutboxWriter               Writer        waits until the outbox is sent
+//	route.OutboxChecker        config        checks the settings of the outbox
+//
+// Does it build on the package delivery, tx or parts?
+//
+//	delivery.Holder            Queue         keeps its messages for the next run
+//	delivery.Ender             Queue         knows when it is empty
+//	delivery.Prober            Queue         asks its server whether it is empty
+//	tx.Inbox                   Session       remembers the ids of messages
+//	tx.TableChecker            Session       refuses values by columns that it read earlier
+//	parts.LabelPlace           Place         keeps labels with its parts
+//	parts.FolderPlace          Place         has folders
+//	parts.UploadAborter        Place         removes the uploads of a dead run
+//	parts.PreviewPlace         Place         may have parts from before the first release
+//
+// Is it a step? Then it has a [Stage] and a [Middleware] instead.
+//
+//	Holder                     Middleware    holds messages back (ShapeHold)
+//	Settler                    Middleware    learns what is durable
+//	Answerer                   Middleware    answers callers
+//	InputChecker               config        needs something from the input
+//	route.EndpointUser         config        takes defaults from its endpoint
+//	route.SettingSharer        config        has settings for the whole route
+//	route.StateKeeper          config        changes values in a store
+//	route.DeadLetterer         config        has an endpoint for dead letters
+//	route.FilterStep           config        passes on what matches a filter
+//	route.RowSelector          config        names the fields that it selects by
+//	route.FieldComputer        config        names the fields that it computes from
+//	route.KeyTracer            config        knows where a key's values come from
+//	route.RowUnpacker          config        takes rows apart
+//	removal.FieldKeeper*       config        leaves some fields alone
+//	tracing.Step*              config        turns tracing on
 func As[T any](component any) (found T, ok bool) {
 	for {
 		if found, ok = component.(T); ok {
@@ -52,4 +199,44 @@ type StoreSharer interface {
 	// StoreSettings returns the values that decide which store it is, and how to log in. They are compared
 	// with reflect.DeepEqual, and never shown.
 	StoreSettings() any
+}
+
+// CheckpointedReader is a reader that resumes at its position, although its source may declare redelivery.
+// Some sources learn only from their server that they read a log.
+type CheckpointedReader interface{ NeedsCheckpoint() }
+
+// ResultSource is a source that knows its columns even if it had no rows.
+type ResultSource interface{ ResultTable() *message.Table }
+
+// SmallTxnWriter is a writer whose client needs much memory for each row of a commit, outside of the
+// budget. Larger transactions would cost it more in collections than they save.
+type SmallTxnWriter interface{ PrefersSmallTxns() }
+
+// ConnectionSharer is the configuration of an endpoint whose partitions share a number of connections on each node.
+type ConnectionSharer interface {
+	// SharedConnections doesn't connect. server is "" if there is none.
+	SharedConnections() (server string, perNode int)
+	// AllowedConnections returns how many connections the server allows, and how many of them other programs have.
+	// allowed is 0 if the server is full, and negative if it is unknown.
+	AllowedConnections(ctx context.Context, spec *route.Spec) (allowed, taken int, err error)
+}
+
+// LookupService is the config of an output that works differently for a lookup.
+type LookupService interface {
+	// AnswerLookups is called before the output is opened. concurrency is the number of requests to send at once.
+	AnswerLookups(concurrency int)
+}
+
+// Completer is a StatefulWriter whose committed records are durable, but not yet visible. For
+// example, a Parquet file has to be put together.
+type Completer interface {
+	// Complete makes all records visible. They are committed, and more may follow. If that changes the
+	// state of the writer, it calls commit first.
+	Complete(ctx context.Context, commit func(state []byte) error) error
+}
+
+// LockFinder is a source or a sink that can ask its server why the route's calls wait.
+type LockFinder interface {
+	// FindLock returns a cause of the kind Locked, or none. It must not disturb the call that waits.
+	FindLock(ctx context.Context) (Cause, error)
 }

@@ -74,12 +74,6 @@ func (*LookupConfig) Summary() string {
 		"If the service is down, overloaded or refuses the credentials, the route waits and tries again. It never skips a message for that. If the service refuses a single message, the route's `on_error` applies."
 }
 
-// lookupService is the config of an output that works differently for a lookup.
-type lookupService interface {
-	// AnswerLookups is called before the output is opened. concurrency is the number of requests to send at once.
-	AnswerLookups(concurrency int)
-}
-
 // Validate checks the configuration.
 func (c *LookupConfig) Validate(route.Side) (errs []error) {
 	if c.From != nil || c.Into != "" {
@@ -97,7 +91,7 @@ func (c *LookupConfig) Validate(route.Side) (errs []error) {
 	for _, entry := range c.entries {
 		err := entry.compile()
 		if err == nil {
-			if service, ok := entry.From.Config.(lookupService); ok {
+			if service, ok := entry.From.Config.(connectors.LookupService); ok {
 				service.AnswerLookups(c.Concurrency)
 			}
 		}

@@ -285,23 +285,7 @@ const (
 type EndpointType struct {
 	Name string
 	// NewConfig returns a pointer to a zero config struct. The decoder applies the tags
-	// of its fields, see field. The config may have these methods:
-	//
-	//   - Validate(side Side) []error is called after decoding.
-	//   - FromScalar(string) error accepts a single value (static: "body").
-	//   - Reads(output any) bool, of an input: reports whether the input would read
-	//     what this output or dlq writes. The route is then refused.
-	//   - TakesLetters(output any) *ConfigError, of an output: says why it cannot be
-	//     the dlq of a route with this output.
-	//   - RecordKey() *RecordKey, of an output: see KeyedOutput.
-	//   - NeededFields() []NeededField, of an output: see FieldNeeder.
-	//   - SystemTitle() string replaces Title, if the type serves several systems.
-	//   - ForPreview() (any, string), of an input: see PreviewConfig.
-	//   - Remarks(side Side) []string returns warnings about settings without an
-	//     effect.
-	//   - NoteKey(key string) is called before Validate for each key that has a value.
-	//   - NoteEmptyKey(key string, isVariable bool) is called before Validate for each key
-	//     that is null or "". isVariable means that a variable has made it so.
+	// of its fields, see field. connectors.As lists the optional interfaces of a config, such as Validator.
 	NewConfig func() any
 	// Source and Sink are nil for an endpoint that cannot be one.
 	Source func(config any) SourceCapabilities

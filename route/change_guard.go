@@ -7,11 +7,6 @@ import (
 	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
-// filterStep is the config of a middleware that passes on the messages that match a filter.
-type filterStep interface {
-	Condition() *Filter
-}
-
 // RemovalsOf says which rows an output of the route may delete. Only the servers can tell its Capture.
 func (s *Spec) RemovalsOf(output OutputLeg) *removal.Output {
 	if changeTargetOf(output.Endpoint.Config) == nil && !ignoresDeletes(output.Endpoint) {
@@ -67,7 +62,7 @@ func isRequest(e *Endpoint) bool {
 
 func (s changeStep) guard() removal.Guard {
 	switch config := s.config.(type) {
-	case filterStep:
+	case FilterStep:
 		guard, _ := expr.GuardsOf(config.Condition())
 		return guard
 	case *SwitchConfig:

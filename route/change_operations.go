@@ -19,7 +19,7 @@ type operationTest struct {
 func (l changeLeg) operationTestAt(at int) (test operationTest) {
 	step := l.steps[at]
 	switch config := step.config.(type) {
-	case filterStep:
+	case FilterStep:
 		filter := config.Condition()
 		test = operationTest{filter.Outcomes, filter.Reads().Metadata}
 	case *SwitchConfig:
@@ -113,6 +113,6 @@ func (l changeLeg) appliesTruncates() bool {
 
 // ignoresDeletes reports whether an output has a key, but no ChangeTarget.
 func ignoresDeletes(e *Endpoint) bool {
-	output, ok := e.Config.(interface{ IgnoresDeletes() bool })
+	output, ok := e.Config.(DeleteIgnorer)
 	return ok && output.IgnoresDeletes()
 }

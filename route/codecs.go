@@ -7,12 +7,6 @@ import (
 	"strings"
 )
 
-// endpointUser is the config of a middleware that takes defaults from its endpoint, such as a topic.
-type endpointUser interface {
-	// UseEndpoint gets all keys of the endpoint that take text, and what the outputs of the route can do.
-	UseEndpoint(settings map[string]string, outputs []SinkCapabilities) error
-}
-
 // HasCodec reports whether a middleware of the route declares Codec.
 func (s *Spec) HasCodec() bool {
 	return slices.ContainsFunc(slices.Concat(s.Input.Middlewares, s.Output.nestedMiddlewares()), func(m Middleware) bool { return m.capabilities.Codec })
@@ -111,7 +105,7 @@ func (n *node) hasPayloadToken() bool {
 
 func (d *decoder) showEndpoint(e *Endpoint, outputs []SinkCapabilities) {
 	for _, m := range e.Middlewares {
-		if user, ok := m.Config.(endpointUser); ok && !d.lacksVariable(e.source) {
+		if user, ok := m.Config.(EndpointUser); ok && !d.lacksVariable(e.source) {
 			if err := user.UseEndpoint(textSettings(e.Config), outputs); err != nil {
 				d.configError(&entry{line: m.source.line, col: m.source.col, value: m.source}, m.Type, err)
 			}

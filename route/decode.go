@@ -476,7 +476,7 @@ func (d *decoder) checkDeadLetters(leg OutputLeg, output *entry) {
 		d.warnAt(output, fmt.Sprintf("route %s discards its dead letters: this %s only answers queries (use a file, a table or a topic as the dlq)", d.route, dlq.Type))
 	}
 
-	if c, ok := dlq.Config.(letterTaker); ok {
+	if c, ok := dlq.Config.(LetterTaker); ok {
 		if err := c.TakesLetters(leg.Endpoint.Config); err != nil {
 			d.failAt(output.line, output.col, joinPath("output.dlq", err.Field), err.Msg, err.Hint)
 		}

@@ -242,27 +242,12 @@ func (d *decoder) decodeMiddleware(e *entry, t MiddlewareType, side Side, path s
 	return m
 }
 
-// scalarConfig is a config that accepts a single value.
-type scalarConfig interface{ FromScalar(string) error }
-
-// validator is a config with rules beyond its tags.
-type validator interface{ Validate(side Side) []error }
-
-// plainValidator is the validator of a plugin, which knows no sides.
-type plainValidator interface{ Validate() error }
-
-// remarker is a config that can warn about settings without an effect.
-type remarker interface{ Remarks(side Side) []string }
-
-// letterTaker is the config of an output that cannot be the dlq of every route.
-type letterTaker interface{ TakesLetters(output any) *ConfigError }
-
 // decodeConfig decodes the value of an endpoint or a middleware.
 func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, reserved []string) {
 	before := len(d.errs)
 	v := reflect.ValueOf(config).Elem()
 	SetDefaults(config)
-	if _, scalar := config.(scalarConfig); !scalar {
+	if _, scalar := config.(ScalarConfig); !scalar {
 		d.parseStructured(e.value)
 	}
 
@@ -295,7 +280,7 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 			d.fail(n, path, "must be "+takes+", not a mapping", "")
 		}
 	case e.value.kind == scalarNode:
-		s, ok := config.(scalarConfig)
+		s, ok := config.(ScalarConfig)
 		if !ok {
 			d.fail(e.value, path, "must be a mapping, not a single value", mappingExample(e.key, v.Type()))
 			break
@@ -320,13 +305,13 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	}
 
 	// Check rules across fields only if each field is valid.
-	if val, ok := config.(validator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
+	if val, ok := config.(Validator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
 		for _, err := range val.Validate(side) {
 			d.configError(e, path, err)
 		}
 	}
 
-	if val, ok := config.(plainValidator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
+	if val, ok := config.(PlainValidator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
 		if err := val.Validate(); err != nil {
 			d.configError(e, path, err)
 		}
@@ -336,7 +321,7 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 		d.keepFirstDefaults(config, e.value, side, path)
 	}
 
-	if r, ok := config.(remarker); ok && len(d.errs) == before {
+	if r, ok := config.(Remarker); ok && len(d.errs) == before {
 		for _, msg := range r.Remarks(side) {
 			d.warnAt(e, msg)
 		}

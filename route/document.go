@@ -183,7 +183,7 @@ func (p *page) writeConfig(name string, config any, reserved []string) {
 
 	t := reflect.TypeOf(config).Elem()
 	if t.Kind() == reflect.Struct && len(fieldsOf(t)) > 0 && !isFreeMapping(t) {
-		if _, ok := config.(scalarConfig); ok {
+		if _, ok := config.(ScalarConfig); ok {
 			p.text(fmt.Sprintf("\nShort form: `%s: <%s>`", name, fieldsOf(t)[0].name))
 		}
 

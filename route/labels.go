@@ -16,7 +16,7 @@ var labelKeys = []string{
 
 // Title returns what people call the system of the endpoint, such as "PostgreSQL" for sqlx.
 func (e *Endpoint) Title() string {
-	if config, ok := e.Config.(interface{ SystemTitle() string }); ok {
+	if config, ok := e.Config.(SystemTitler); ok {
 		return cmp.Or(config.SystemTitle(), e.title, e.Type)
 	}
 

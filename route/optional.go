@@ -1,19 +1,16 @@
 package route
 
-// The config of a type may implement these interfaces. Assert each at compile time, because a method with a wrong
-// name or signature is never called:
-//
-//	var _ route.CSVReporter = (*Config)(nil)
+// The config of a type may implement these interfaces. connectors/optional.go lists them with all others.
 
 // KeyNoter is a config that must tell the keys that the user wrote from defaults.
 type KeyNoter interface {
-	// NoteKey is called for each key that has a value.
+	// NoteKey is called before Validate for each key that has a value.
 	NoteKey(key string)
 }
 
 // EmptyKeyNoter is a config that must tell an empty key from a missing one.
 type EmptyKeyNoter interface {
-	// NoteEmptyKey is called for each key without a value. isVariable says that a variable was empty.
+	// NoteEmptyKey is called before Validate for each key that is null or "". isVariable says that a variable was empty.
 	NoteEmptyKey(key string, isVariable bool)
 }
 
@@ -34,7 +31,7 @@ type NotationReporter interface {
 
 // LoopDetector is the config of an input that might read what an output writes.
 type LoopDetector interface {
-	// Reads gets the config of an output, of any type.
+	// Reads gets the config of an output or a dlq, of any type. If it returns true, the route is refused.
 	Reads(output any) bool
 }
 
@@ -46,3 +43,39 @@ type InputLister interface{ Inputs() []InputEndpoint }
 
 // RowUnpacker is the config of a middleware that takes rows apart. See Spec.MayKeepLineBreaks.
 type RowUnpacker interface{ UnpacksRows() }
+
+// ScalarConfig is a config that accepts a single value, as in static: "body".
+type ScalarConfig interface{ FromScalar(string) error }
+
+// Validator is a config with rules beyond its tags. It is called after decoding.
+type Validator interface{ Validate(side Side) []error }
+
+// PlainValidator is the Validator of a plugin, which knows no sides.
+type PlainValidator interface{ Validate() error }
+
+// Remarker is a config that can warn about settings without an effect.
+type Remarker interface{ Remarks(side Side) []string }
+
+// LetterTaker is the config of an output that cannot be the dlq of every route. It gets the config of the
+// route's output, and returns nil or the obstacle.
+type LetterTaker interface{ TakesLetters(output any) *ConfigError }
+
+// FilterStep is the config of a middleware that passes on the messages that match a filter.
+type FilterStep interface {
+	Condition() *Filter
+}
+
+// EndpointUser is the config of a middleware that takes defaults from its endpoint, such as a topic.
+type EndpointUser interface {
+	// UseEndpoint gets all keys of the endpoint that take text, and what the outputs of the route can do.
+	UseEndpoint(settings map[string]string, outputs []SinkCapabilities) error
+}
+
+// SettingSharer is the config of a middleware whose settings apply to the whole route.
+type SettingSharer interface{ Contradicts(other any) bool }
+
+// SystemTitler is the config of a type that serves several systems. Its title replaces EndpointType.Title.
+type SystemTitler interface{ SystemTitle() string }
+
+// DeleteIgnorer is a ChangeApplier that may keep deleted rows. It then has no ChangeTarget, but still applies truncates.
+type DeleteIgnorer interface{ IgnoresDeletes() bool }

@@ -224,7 +224,7 @@ func (s schemaMaker) configSchema(config any) (schema object, empty bool) {
 	}
 
 	t := reflect.TypeOf(config).Elem()
-	_, scalar := config.(scalarConfig)
+	_, scalar := config.(ScalarConfig)
 	if t.Kind() == reflect.Slice {
 		return mergeSchemas(s.valueSchema(t, "", field{min: "1"}), s.summarySchema(config)), false
 	}

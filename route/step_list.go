@@ -77,14 +77,11 @@ func (d *decoder) mergeLists(reference, publisher *node, side Side, path string)
 	}
 }
 
-// settingSharer is the config of a middleware whose settings apply to the whole route.
-type settingSharer interface{ Contradicts(other any) bool }
-
 // checkSharedSettings refuses two middlewares that give the route different settings.
 func (d *decoder) checkSharedSettings(spec *Spec, output *entry) {
 	all := slices.Concat(spec.Input.Middlewares, spec.Output.nestedMiddlewares())
 	for i, m := range all {
-		sharer, ok := m.Config.(settingSharer)
+		sharer, ok := m.Config.(SettingSharer)
 		if !ok {
 			continue
 		}

@@ -206,7 +206,7 @@ func (d *decoder) takesText(name, query string) bool {
 	}
 
 	config := t.NewConfig()
-	if _, ok := config.(scalarConfig); !ok {
+	if _, ok := config.(ScalarConfig); !ok {
 		return false
 	}
 

@@ -3,15 +3,9 @@ package pipeline
 import (
 	"context"
 	"time"
-)
 
-// completer is a connectors.StatefulWriter whose committed records are durable, but not yet visible. For
-// example, a Parquet file has to be put together.
-type completer interface {
-	// Complete makes all records visible. They are committed, and more may follow. If that changes the
-	// state of the writer, it calls commit first.
-	Complete(ctx context.Context, commit func(state []byte) error) error
-}
+	"github.com/mqbridge/mqb/connectors"
+)
 
 // A run that doesn't end completes its output now and then. That copies a whole file, so the run
 // waits completionRest times as long as the last completion took, and at least minCompletionRest.
@@ -48,8 +42,8 @@ func completeOutput(ctx context.Context, c committer) error {
 
 // completion is the part of a deferredCommitter that serves a completer.
 type completion struct {
-	completer  completer // nil for other writers
-	completeAt time.Time // zero if nothing is due
+	completer  connectors.Completer // nil for other writers
+	completeAt time.Time            // zero if nothing is due
 	restUntil  time.Time
 }
 

@@ -68,7 +68,7 @@ func newDeferredCommitter(r *outputRun, writer connectors.PlainWriter, rec check
 		committer.writer.answerWith(r.answer)
 	}
 
-	committer.completer, _ = writer.(completer)
+	committer.completer, _ = writer.(connectors.Completer)
 	committer.restUntil = time.Now()
 	committer.scheduleCompletion() // an earlier run may have crashed
 

@@ -235,14 +235,10 @@ func (c *txCommitter) timerC() <-chan time.Time {
 	return c.commitTimer.channel()
 }
 
-// smallTxnWriter is a writer whose client needs much memory for each row of a commit, outside of the
-// budget. Larger transactions would cost it more in collections than they save.
-type smallTxnWriter interface{ PrefersSmallTxns() }
-
 // onTimer doesn't wait for a commit in flight. The transaction grows meanwhile, so a sink with slow
 // commits gets fewer of them.
 func (c *txCommitter) onTimer(ctx context.Context) error {
-	_, staysSmall := c.writer.(smallTxnWriter)
+	_, staysSmall := c.writer.(connectors.SmallTxnWriter)
 	if c.isDue = !staysSmall && c.inFlight && len(c.results) == 0; c.isDue {
 		return nil
 	}

@@ -13,22 +13,13 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// connectionSharer is the configuration of an endpoint whose partitions share a number of connections on each node.
-type connectionSharer interface {
-	// SharedConnections doesn't connect. server is "" if there is none.
-	SharedConnections() (server string, perNode int)
-	// AllowedConnections returns how many connections the server allows, and how many of them other programs have.
-	// allowed is 0 if the server is full, and negative if it is unknown.
-	AllowedConnections(ctx context.Context, spec *route.Spec) (allowed, taken int, err error)
-}
-
 // capacityTimeout is the most that a silent server delays an apply.
 const capacityTimeout = 2 * time.Second
 
 // serverUse is the endpoint that may open the most connections to a server.
 type serverUse struct {
 	spec     *route.Spec
-	endpoint connectionSharer
+	endpoint connectors.ConnectionSharer
 	perNode  int
 }
 
@@ -80,7 +71,7 @@ func findServerUses(defs []definition) map[string]serverUse {
 				continue
 			}
 
-			if sharer, ok := endpoint.Config.(connectionSharer); ok {
+			if sharer, ok := endpoint.Config.(connectors.ConnectionSharer); ok {
 				if server, perNode := sharer.SharedConnections(); server != "" && perNode > uses[server].perNode {
 					uses[server] = serverUse{spec, sharer, perNode}
 				}

@@ -34,8 +34,8 @@ type FolderPlace interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 }
 
-// uploadAborter is a FolderPlace that keeps the unfinished uploads of a dead run.
-type uploadAborter interface {
+// UploadAborter is a FolderPlace that keeps the unfinished uploads of a dead run.
+type UploadAborter interface {
 	AbortUploads(ctx context.Context, name string, size int64) error
 }
 

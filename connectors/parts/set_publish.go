@@ -251,7 +251,7 @@ func (w *setWriter) createMissing(ctx context.Context, spool *os.File, name stri
 		return err
 	}
 
-	if place, ok := w.place.(uploadAborter); ok {
+	if place, ok := w.place.(UploadAborter); ok {
 		info, err := spool.Stat()
 		if err != nil {
 			return err

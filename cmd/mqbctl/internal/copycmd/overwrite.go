@@ -111,21 +111,18 @@ func runOverwrite(ctx context.Context, c *cli.App, o copyOptions, spec *route.Sp
 	return &failure
 }
 
-// resultSource is a source that knows its columns even if it had no rows.
-type resultSource interface{ ResultTable() *message.Table }
-
 // resultColumns finds the columns for a file without records.
 type resultColumns struct {
 	hasSteps bool // they may change the columns
 
 	mu      sync.Mutex
-	sources []resultSource
+	sources []connectors.ResultSource
 }
 
 func (r *resultColumns) wrapSource(build connectors.NewSource) connectors.NewSource {
 	return func(config any, site connectors.Site) (connectors.Source, error) {
 		source, err := build(config, site)
-		if found, ok := connectors.As[resultSource](source); ok && !r.hasSteps {
+		if found, ok := connectors.As[connectors.ResultSource](source); ok && !r.hasSteps {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			r.sources = append(r.sources, found)
