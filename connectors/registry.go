@@ -43,6 +43,17 @@ type Type struct {
 	// OwnState names what an endpoint keeps for mqb in a server, such as a table of positions, so that mqbctl doctor
 	// can check its durability. It doesn't connect, and may be nil.
 	OwnState func(config any, site Site) []StateServer
+	// Manual is for built-in types. Only builtin.Registry shows it, since the pages of other programs can't
+	// link to mqb's guides. Other types set ManualPage and TestedAgainst.
+	Manual Manual
+}
+
+// Manual is the place of a built-in type in mqb's own manual.
+type Manual struct {
+	// Guide is the file in docs/guides that shows the endpoint, or "".
+	Guide string
+	// TestedAgainst is as in route.EndpointType.
+	TestedAgainst string
 }
 
 // Site says where a component is used: in which route, and in which role. Its methods connect and

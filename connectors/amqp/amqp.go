@@ -187,6 +187,7 @@ func Type() connectors.Type {
 				{Scheme: "amqp", Driver: true}, {Scheme: "amqps", Driver: true}, {Scheme: "rabbitmq", Driver: true}, {Scheme: "rabbitmqs", Driver: true},
 			},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "RabbitMQ 3.10"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			c := client{config: config.(*Config), spec: site.Spec}
 			if c.config.Stream {

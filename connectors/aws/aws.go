@@ -235,6 +235,7 @@ func Type() connectors.Type {
 			Sink:   sinkCapabilities,
 			URIs:   []route.URI{{Scheme: "sqs", Host: "queue_url", Path: "queue_url"}, {Scheme: "sns", Host: "topic_arn", Path: "topic_arn"}},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "stand-ins, not against AWS: ElasticMQ 1.7 for SQS, and moto 5.2 for SNS"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}}, nil
 		},

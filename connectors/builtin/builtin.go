@@ -42,7 +42,7 @@ func Registry() *connectors.Registry { return registry() }
 
 var registry = sync.OnceValue(func() *connectors.Registry {
 	return connectors.NewRegistry(
-		withDocs(append([]connectors.Type{
+		asBuiltIn(append([]connectors.Type{
 			amqp.Type(),
 			aws.Type(),
 			clickhouse.Type(),
@@ -75,3 +75,16 @@ var registry = sync.OnceValue(func() *connectors.Registry {
 		middleware.Types(),
 	).WithStores(stores()...)
 })
+
+// asBuiltIn adds what holds only in this registry: pages link to the manual, and stray templates are refused.
+func asBuiltIn(types []connectors.Type) []connectors.Type {
+	for i := range types {
+		t := &types[i]
+		t.TagsTemplates, t.TestedAgainst = true, t.Manual.TestedAgainst
+		if t.Manual.Guide != "" {
+			t.ManualPage = "../../guides/" + t.Manual.Guide
+		}
+	}
+
+	return types
+}

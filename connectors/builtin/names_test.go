@@ -20,7 +20,7 @@ import (
 func isCore(dir string) bool {
 	top, _, _ := strings.Cut(dir, "/")
 	return slices.Contains([]string{"actors", "cluster", "cmd", "lease", "message", "route"}, top) ||
-		slices.Contains([]string{"checkpoint", "connectors", "middleware"}, dir)
+		slices.Contains([]string{"checkpoint", "connectors", "connectors/builtin", "middleware"}, dir)
 }
 
 // otherMeanings are the places where a name has another meaning than the type, by the start of their path.

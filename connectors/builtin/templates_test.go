@@ -13,7 +13,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// takesTemplates has the settings that fill in a template, or whose own language may quote one.
+// takesTemplates has the settings that fill in a template, or whose own language may quote one. It keeps
+// the tags of existing endpoints from changing by accident. A new endpoint needs no entry.
 var takesTemplates = map[string]string{
 	"amqp":              "exchange headers queue routing_key",
 	"aws":               "headers message_deduplication_id message_group_id queue_url topic_arn",
@@ -37,6 +38,9 @@ var takesTemplates = map[string]string{
 	"switch":            "when.if",
 	"typesense":         "collection operation",
 	"zeromq":            "headers topic",
+
+	"fanout": "", "file": "", "memory": "", "mysql_cdc": "", "null": "", "object_store": "", "postgres_cdc": "",
+	"reader": "", "request": "", "response": "", "sequence": "", "stream_buffer": "", "sync": "", "websocket": "",
 
 	"aggregate":       "entries.expression entries.fields entries.key entries.output expression fields key output",
 	"avro":            "schema",
@@ -118,7 +122,7 @@ func (p withProbe) Middleware(string) (route.MiddlewareType, bool) {
 func TestEachSettingTakesATemplateOrRefusesIt(t *testing.T) {
 	t.Parallel()
 	registry, count := builtin.Registry(), 0
-	check := func(name string, config any, isTagged bool) {
+	check := func(name string, config any, isTagged, isPinned bool) {
 		bare, probes := templateProbes(reflect.TypeOf(config).Elem(), "")
 
 		var accepted []string
@@ -141,19 +145,20 @@ func TestEachSettingTakesATemplateOrRefusesIt(t *testing.T) {
 			}
 		}
 
-		if got := strings.Join(accepted, " "); got != takesTemplates[name] {
+		if got := strings.Join(accepted, " "); isPinned && got != takesTemplates[name] {
 			t.Errorf("templates pass in %q: %q, want %q", name, got, takesTemplates[name])
 		}
 	}
 
 	for _, name := range registry.EndpointNames() {
 		typ, _ := registry.Endpoint(name)
-		check(name, typ.NewConfig(), typ.TagsTemplates)
+		_, isPinned := takesTemplates[name]
+		check(name, typ.NewConfig(), typ.TagsTemplates, isPinned)
 	}
 
 	for _, name := range registry.MiddlewareNames() {
 		typ, _ := registry.Middleware(name)
-		check(name, typ.NewConfig(), typ.TagsTemplates)
+		check(name, typ.NewConfig(), typ.TagsTemplates, true)
 	}
 
 	t.Logf("%d settings", count)

@@ -50,17 +50,32 @@ func TestThePagesNameTheVersionsOfTheHarness(t *testing.T) {
 	} {
 		version := regexp.MustCompile(pin + `(\d+\.\d+)`).FindStringSubmatch(sources)
 		if version == nil || !strings.Contains(pages, server+" "+version[1]) {
-			t.Errorf("no page names %s with the version of the harness, %q (see tested.go)", server, version)
+			t.Errorf("no page names %s with the version of the harness, %q (see Manual in the connector's Type)", server, version)
 		}
 	}
 }
 
-// websocket is missing because its peers confirm nothing, and zeromq because a full peer blocks it.
 func TestEachOutputToAServiceRunsTheSuiteWithTrouble(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"amqp", "aws", "clickhouse", "grpc", "http", "httpbulk", "ibmmq", "kafka", "mongodb", "mqtt", "nats", "objectstore", "redisstreams", "sqlx"} {
+	// A sync takes no messages, the peers of websocket confirm nothing, and a full peer blocks zeromq.
+	exempt := []string{"dbsync", "websocket", "zeromq"}
+	folders, err := os.ReadDir("..")
+
+	checked := 0
+	for _, folder := range folders {
+		name := folder.Name()
+		declaration := readAll(t, "connectors/"+name+"/"+name+".go")
+		if !strings.Contains(declaration, "NewSink:") || !strings.Contains(declaration, "TestedAgainst:") || slices.Contains(exempt, name) {
+			continue
+		}
+
+		checked++
 		if !strings.Contains(readAll(t, "connectors/"+name+"/*_test.go"), "sinktest.Trouble") {
 			t.Errorf("the tests of %s give sinktest no Troubles", name)
 		}
+	}
+
+	if checked < 14 {
+		t.Errorf("checked %d outputs: %v", checked, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/tested"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/route"
 )
@@ -126,6 +127,7 @@ func Type() connectors.Type {
 			Sink:     sinkCapabilities,
 			Reserved: []string{"checkpoint_store"},
 		},
+		Manual: connectors.Manual{Guide: "clickhouse.md", TestedAgainst: tested.ClickHouse},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			client, err := newClient(config.(*Config), site.Spec, pageTimeout)
 			if err != nil {

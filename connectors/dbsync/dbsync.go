@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/tested"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
@@ -190,6 +191,10 @@ func Type() connectors.Type {
 			Outputs:   []route.Example{{YAML: target, OtherSide: source}},
 			Source:    sourceCapabilities,
 			Sink:      sinkCapabilities,
+		},
+		Manual: connectors.Manual{
+			Guide:         "sync.md",
+			TestedAgainst: tested.Postgres + ", " + tested.MySQL + ", MongoDB 8.3, SQLite 3.54, and " + tested.ClickHouse,
 		},
 		NewSource: newSource,
 		NewSink:   newSink,

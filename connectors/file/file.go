@@ -91,6 +91,7 @@ func Type() connectors.Type {
 			CompleteURI: completeURI,
 			URIs:        []route.URI{{Scheme: "file", Host: "path", Path: "path"}},
 		},
+		Manual:    connectors.Manual{Guide: "files.md"},
 		NewSource: filesource.New,
 		NewSink:   filesink.New,
 	}

@@ -307,6 +307,7 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "grpc", Driver: true}, {Scheme: "grpcs", Driver: true}},
 			Reserved: []string{"concurrency_limit_per_connection", "initial_connection_window_size", "initial_stream_window_size", "server_streaming=true|false", "shared=*"},
 		},
+		Manual: connectors.Manual{Guide: "http.md", TestedAgainst: "real clients and servers of grpc-go"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			c := config.(*Config)
 			if c.ServerMode {

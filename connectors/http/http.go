@@ -217,6 +217,10 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "http", Driver: true}, {Scheme: "https", Driver: true}},
 			Reserved: []string{"receive_streamable=false", "server_protocol=auto", "shared=*", "stream_response_to", "workers=0"},
 		},
+		Manual: connectors.Manual{
+			Guide:         "http.md",
+			TestedAgainst: "real clients and servers of Go's net/http. Signatures of webhooks are tested against published examples",
+		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return newSource(config.(*Config), site)
 		},

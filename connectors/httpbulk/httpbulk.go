@@ -299,5 +299,6 @@ func Type() connectors.Type {
 	t := newType("http_bulk", func() any { return new(Config) }, func(config any) *Config { return config.(*Config) },
 		`http_bulk: {url: "https://h", upsert: {path: /documents, format: json_array}}`)
 	t.Reserved = []string{"read"}
+	t.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 2.19, Meilisearch 1.5, and stand-ins for other services"}
 	return t
 }

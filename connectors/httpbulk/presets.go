@@ -291,9 +291,16 @@ func ShortTypes() []connectors.Type {
 	qdrant := newType("qdrant", func() any { return new(Qdrant) }, resolve, `qdrant: {url: "http://h:6333", collection: c}`)
 	qdrant.Reserved = []string{"checkpoint_store", "cursor_id", "wait=true"}
 
-	return []connectors.Type{
-		chat, embeddings, meilisearch, qdrant,
-		newType("elasticsearch", func() any { return new(Elasticsearch) }, resolve, `elasticsearch: {url: "http://h:9200", index: i}`),
-		newType("typesense", func() any { return new(Typesense) }, resolve, `typesense: {url: "http://h:8108", collection: c}`),
-	}
+	elasticsearch := newType("elasticsearch", func() any { return new(Elasticsearch) }, resolve, `elasticsearch: {url: "http://h:9200", index: i}`)
+	typesense := newType("typesense", func() any { return new(Typesense) }, resolve, `typesense: {url: "http://h:8108", collection: c}`)
+
+	const standIn = "a stand-in that follows the documentation of the service, not against the real one"
+	chat.Manual = connectors.Manual{TestedAgainst: standIn}
+	embeddings.Manual = connectors.Manual{TestedAgainst: standIn}
+	meilisearch.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "Meilisearch 1.5"}
+	qdrant.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: standIn}
+	elasticsearch.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 2.19 with its security plugin, not against Elasticsearch itself"}
+	typesense.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: standIn}
+
+	return []connectors.Type{chat, embeddings, meilisearch, qdrant, elasticsearch, typesense}
 }

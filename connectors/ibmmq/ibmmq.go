@@ -179,6 +179,7 @@ func Type() connectors.Type {
 			},
 			URIs: []route.URI{{Scheme: "ibmmq", Host: "url", Path: "queue"}},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "a stand-in, not against IBM MQ: Artemis 2.57, which also speaks AMQP 1.0"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}}, nil
 		},

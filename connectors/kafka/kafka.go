@@ -219,6 +219,10 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "kafka", Host: "url", Path: "topic"}},
 			Reserved: []string{"shared=*"},
 		},
+		Manual: connectors.Manual{
+			Guide:         "kafka.md",
+			TestedAgainst: "Kafka 4.2. The identity provider of OAUTHBEARER is a stand-in, and MSK IAM is tested only against a published signature",
+		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return newSource(config.(*Config), site.Spec)
 		},

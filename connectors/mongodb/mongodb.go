@@ -212,6 +212,7 @@ func Type() connectors.Type {
 				"update", "update_batch_field",
 			},
 		},
+		Manual: connectors.Manual{Guide: "mongodb.md", TestedAgainst: "MongoDB 8.3"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client: client{config: config.(*Config), spec: site.Spec}}, nil
 		},

@@ -239,6 +239,7 @@ func Type() connectors.Type {
 			Sink:   sinkCapabilities,
 			URIs:   []route.URI{{Scheme: "mqtt", Driver: true, Path: "topic"}, {Scheme: "mqtts", Driver: true, Path: "topic"}},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "Mosquitto 2.0"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			return &source{client{config: config.(*Config), spec: site.Spec}, site.Env.ConsumerID}, nil
 		},

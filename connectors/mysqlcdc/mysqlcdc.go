@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/tested"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/route"
 )
@@ -103,6 +104,7 @@ func Type() connectors.Type {
 			Source: capabilities,
 			URIs:   []route.URI{{Scheme: "mysql-cdc", Driver: true}},
 		},
+		Manual:    connectors.Manual{Guide: "cdc.md", TestedAgainst: tested.MySQL},
 		NewSource: newSource,
 		Diagnose:  dial.Diagnose,
 	}

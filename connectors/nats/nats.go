@@ -194,6 +194,7 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "nats", Host: "url", Path: "subject"}},
 			Reserved: []string{"shared=*"},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "NATS 2.15"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			if c := config.(*Config); c.Consumer != "" {
 				return &queueSource{client{config: c, spec: site.Spec}}, nil

@@ -151,6 +151,10 @@ func Type() connectors.Type {
 			CompleteURI: completeInputURI,
 			Reserved:    []string{"checkpoint_store", "extension", "fsync=*", "fsync_interval_ms=*"},
 		},
+		Manual: connectors.Manual{
+			Guide:         "object-stores.md",
+			TestedAgainst: "stand-ins, not against the clouds: versitygw 1.8 for S3, fake-gcs-server 1.56 for Google, and Azurite 3.35 for Azure. Token services and hierarchical namespaces are small stand-ins that follow the documentation",
+		},
 		NewSource: newSource,
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			c := config.(*Config)

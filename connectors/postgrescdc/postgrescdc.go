@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/internal/tested"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/route"
 )
@@ -111,6 +112,7 @@ func Type() connectors.Type {
 			URIs:        []route.URI{{Scheme: "postgres-cdc", Driver: true}, {Scheme: "pgcdc", Driver: true}},
 			Reserved:    []string{"checkpoint_store", "id_hash=fnv1a|sha256", "temporary_slot=false"},
 		},
+		Manual:    connectors.Manual{Guide: "cdc.md", TestedAgainst: tested.Postgres},
 		NewSource: newSource,
 		Diagnose:  dial.Diagnose,
 		OwnState: func(config any, site connectors.Site) []connectors.StateServer {

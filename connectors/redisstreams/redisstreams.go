@@ -102,6 +102,7 @@ func Type() connectors.Type {
 			// More connections to one stream don't make it faster: use partitions of the route.
 			Reserved: []string{"reader_connections=*", "shared=*"},
 		},
+		Manual: connectors.Manual{Guide: "brokers.md", TestedAgainst: "Redis 7.0, also as a cluster and with Sentinels"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
 			if c := config.(*Config); c.NoGroup {
 				return &logSource{newClient(c, site)}, nil

@@ -34,6 +34,7 @@ func Type() connectors.Type {
 				return route.SinkCapabilities{Answers: true, Replies: true, Durable: true, Locality: route.Shared, Why: "a caller that tries again gets another answer"}
 			},
 		},
+		Manual: connectors.Manual{Guide: "http.md"},
 		NewSink: func(any, connectors.Site) (connectors.Sink, error) {
 			return connectors.OpenFunc(func(context.Context, connectors.Claim) (connectors.Writer, error) { return writer{}, nil }), nil
 		},

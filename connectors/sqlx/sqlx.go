@@ -13,6 +13,7 @@ package sqlx
 
 import (
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/tested"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/lookup"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/outbox"
@@ -69,6 +70,7 @@ func Type() connectors.Type {
 			},
 			Reserved: reservedKeys,
 		},
+		Manual:    connectors.Manual{Guide: "databases.md", TestedAgainst: tested.Postgres + ", " + tested.MySQL + ", and SQLite 3.54"},
 		NewSource: source.New,
 		NewSink:   newOutput,
 		OwnState:  sink.OwnState,

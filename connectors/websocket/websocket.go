@@ -102,6 +102,7 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "ws", Driver: true}, {Scheme: "wss", Driver: true}},
 			Reserved: []string{"backlog=4096", "execution_mode=auto|routed", "message_id_header=message-id", "shared=*"},
 		},
+		Manual:    connectors.Manual{Guide: "http.md", TestedAgainst: "real clients and servers of coder/websocket"},
 		NewSource: newSource,
 		NewSink: func(config any, site connectors.Site) (connectors.Sink, error) {
 			return &sink{config: config.(*Config), spec: site.Spec}, nil

@@ -185,6 +185,7 @@ func Type() connectors.Type {
 			URIs:     []route.URI{{Scheme: "zeromq", Host: "url", Path: "topic"}},
 			Reserved: []string{"backend=*"},
 		},
+		Manual:    connectors.Manual{Guide: "brokers.md", TestedAgainst: "libzmq, through pyzmq 27.3"},
 		NewSource: newSource,
 		NewSink:   newSink,
 	}
