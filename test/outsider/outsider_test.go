@@ -162,7 +162,7 @@ routes:
 
 func TestTheOutputImportsNoInternalPackage(t *testing.T) {
 	t.Parallel()
-	pkg, err := build.ImportDir(".", 0)
+	pkg, err := build.ImportDir("../../examples/lines", 0)
 	must(t, err)
 	if len(pkg.Imports) == 0 || slices.ContainsFunc(pkg.Imports, func(path string) bool { return strings.Contains(path, "/internal") }) {
 		t.Errorf("it imports %v", pkg.Imports)
