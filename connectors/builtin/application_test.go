@@ -127,6 +127,7 @@ routes:
 	}
 }
 
+//tier:all
 func TestAReferenceThatLeadsNowhereIsRefused(t *testing.T) {
 	t.Parallel()
 	var wide strings.Builder

@@ -75,6 +75,7 @@ func with(middlewares ...string) string {
 	return ", middlewares: [" + strings.Join(middlewares, ", ") + "]"
 }
 
+//tier:soak
 func TestPlainMiddlewaresChangeNoGuarantee(t *testing.T) {
 	t.Parallel()
 	for _, in := range inputsToCombine() {
@@ -104,6 +105,8 @@ func TestPlainMiddlewaresChangeNoGuarantee(t *testing.T) {
 }
 
 // A route with a dlq is as good as its weaker leg, and drops nothing that it promises.
+//
+//tier:all
 func TestARouteWithADLQIsAsGoodAsItsWeakerLeg(t *testing.T) {
 	t.Parallel()
 	for _, in := range inputsToCombine() {

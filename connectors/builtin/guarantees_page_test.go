@@ -201,6 +201,7 @@ func TestTheRulesOfThePageGiveTheGuaranteeOfEachPair(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestTheRulesOfThePageHoldForFanoutAndSwitch(t *testing.T) {
 	t.Parallel()
 	ins, outs := rateForms()
