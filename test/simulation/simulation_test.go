@@ -38,6 +38,7 @@ func TestMain(m *testing.M) {
 // atOnce is how many seeds run at the same time.
 const atOnce = 2
 
+//tier:soak [2-5]\d\d
 func TestSeeds(t *testing.T) {
 	var loadMoves atomic.Int64
 	runSeeds(t, 500, func(t *testing.T, seed uint64) {
@@ -54,6 +55,8 @@ func TestSeeds(t *testing.T) {
 
 // TestGeneratedRoutes draws a route, failures and an operator's actions from each seed. Every record
 // must end where explain said, as often as it said.
+//
+//tier:soak [2-5]\d\d
 func TestGeneratedRoutes(t *testing.T) {
 	runSeeds(t, 500, func(t *testing.T, seed uint64) {
 		g := newGenerated(newEmptyWorld(t, seed))
