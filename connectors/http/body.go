@@ -19,14 +19,18 @@ const freeBytes = listen.FreeBytes
 // unauthorizedError means that the signature of a request is missing or wrong.
 type unauthorizedError struct{ error }
 
+// receivedBody is a body that an earlier run has read from the connection. It must get no read deadline:
+// net/http now reads to notice a hang-up, and a timeout there would cancel all later requests of the connection.
+type receivedBody struct{ io.ReadCloser }
+
 // readRequest reads the body and the headers into the call.
 func (s *source) readRequest(c *call, w http.ResponseWriter, req *http.Request, deadline time.Time) (err error) {
 	if req.ContentLength > s.bodies.Limit {
 		return listen.ErrTooLarge
 	}
 
-	if conn, ok := w.(interface{ SetReadDeadline(time.Time) error }); ok && req.ContentLength != 0 {
-		_ = conn.SetReadDeadline(deadline)
+	if _, isReceived := req.Body.(receivedBody); !isReceived && req.ContentLength != 0 {
+		_ = http.NewResponseController(w).SetReadDeadline(deadline)
 	}
 
 	encoding := req.Header.Get("Content-Encoding")

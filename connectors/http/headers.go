@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/mqbridge/mqb/internal/dial/http1"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -162,7 +161,7 @@ const controlCharacters = " (control characters)"
 func (b *headerBuilder) set(name string, value []byte) (isExact bool) {
 	if name == "Set-Cookie" {
 		cookies := strings.Split(string(value), "\n")
-		b.header[name] = lists.Map(cookies, http1.CleanValue)
+		b.header[name] = lists.Map(cookies, cleanValue)
 		return slices.Equal(cookies, b.header[name])
 	}
 
@@ -171,7 +170,7 @@ func (b *headerBuilder) set(name string, value []byte) (isExact bool) {
 	}
 
 	if isExact = b.values[b.used] == string(value); !isExact {
-		b.values[b.used] = http1.CleanValue(string(value))
+		b.values[b.used] = cleanValue(string(value))
 		isExact = b.values[b.used] == string(value)
 	}
 
@@ -179,4 +178,19 @@ func (b *headerBuilder) set(name string, value []byte) (isExact bool) {
 	b.header[name] = b.values[b.used-1 : b.used : b.used]
 
 	return isExact
+}
+
+// cleanValue replaces the control characters in the value of a header, which could end its line.
+func cleanValue(value string) string {
+	if httpguts.ValidHeaderFieldValue(value) {
+		return value
+	}
+
+	return strings.Map(func(c rune) rune {
+		if c < ' ' && c != '\t' || c == 0x7f {
+			return ' '
+		}
+
+		return c
+	}, value)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -120,4 +121,23 @@ func (s *benchServer) usedCPU(b *testing.B) time.Duration {
 	user, _ := strconv.Atoi(fields[12])
 	system, _ := strconv.Atoi(fields[13])
 	return time.Duration(user+system) * 10 * time.Millisecond
+}
+
+func startNginx(b *testing.B) *benchServer {
+	harness.Install(b, "nginx-light")
+	dir := b.TempDir()
+	return startServer(b, "nginx", func(address string) harness.Spec {
+		config := fleettest.Write(b, dir, "nginx.conf", fmt.Sprintf(nginxConfig, address, strings.Repeat("y", 200)))
+		return harness.Spec{Path: "/usr/sbin/nginx", Args: []string{"-p", dir, "-c", config}}
+	})
+}
+
+// reportMedians reports figures by their unit, and logs their ranges.
+func reportMedians(b *testing.B, figures map[string][]float64) {
+	b.ReportMetric(0, "ns/op")
+	for unit, values := range figures {
+		slices.Sort(values)
+		b.ReportMetric(values[len(values)/2], unit)
+		b.Logf("%s: %.2f to %.2f", unit, values[0], values[len(values)-1])
+	}
 }

@@ -84,7 +84,7 @@ func (r *reader) serveHTTP(w http.ResponseWriter, req *http.Request) bool {
 			req.Header.Del("Content-Encoding")
 		}
 
-		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		req.Body, req.ContentLength = receivedBody{io.NopCloser(bytes.NewReader(body))}, int64(len(body))
 		c.lease.Release()
 		return false
 	}

@@ -1,6 +1,7 @@
 package http_test
 
 import (
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -430,7 +431,7 @@ func attackListener(address string, clients int) {
 // Hazard: clients that send slowly, vanish or never end a body take all memory, or keep others out.
 func TestTenThousandSlowClientsHarmNobody(t *testing.T) {
 	const clients = 10_000
-	l := newListener(t, fmt.Sprint(", max_connections: ", clients-100))
+	l := newListener(t, fmt.Sprint(", request_timeout_ms: 3600000, max_connections: ", clients-100))
 	l.serve(func(_ context.Context, batch, replies *message.Batch) error {
 		replies.AppendFrom(batch, 0)
 		return nil
@@ -454,12 +455,9 @@ func TestTenThousandSlowClientsHarmNobody(t *testing.T) {
 		return nil
 	})
 
+	// The slow clients have an hour, so an answer shows that nobody waits until they give up.
 	for range 20 {
-		began := time.Now()
 		expect(t, "another client", post(l.url, "hello"), "200 hello")
-		if took := time.Since(began); took > 10*time.Second {
-			t.Errorf("another client waited until the slow ones gave up: %v", took)
-		}
 	}
 
 	runtime.GC()
@@ -494,4 +492,40 @@ func TestFireAndForgetAnswersFirst(t *testing.T) {
 	close(release)
 	stop() // waits for the message
 	expect(t, "message", <-done, "hello")
+}
+
+// Hazard: a request that the next run took over times out, and its connection cancels all later requests.
+func TestAConnectionOutlivesTheTimeoutOfARequestThatChangedRuns(t *testing.T) {
+	t.Parallel()
+	l := newListener(t, ", request_timeout_ms: 2000")
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	first := l.open()
+	defer first.Close()
+	_ = first.Serve(ended, func(context.Context, *message.Batch, *message.Batch) error { return nil })
+
+	conn, err := net.Dial("tcp", strings.TrimPrefix(l.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	in := bufio.NewReader(conn)
+	exchange := func(text, want string) {
+		_, _ = io.WriteString(conn, text)
+		response, err := http.ReadResponse(in, nil)
+		if err != nil || response.Status != want {
+			t.Fatalf("%q: got %+v, %v", text, response, err)
+		}
+
+		_ = response.Body.Close()
+	}
+
+	exchange("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n", "100 Continue")
+	l.serve(func(ctx context.Context, _, _ *message.Batch) error {
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	exchange("x", "504 Gateway Timeout")
+	exchange("GET / HTTP/1.1\r\nHost: h\r\n\r\n", "504 Gateway Timeout")
 }

@@ -3,10 +3,8 @@ package listen
 import (
 	"crypto/tls"
 	"log/slog"
-	"maps"
 	"net"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,11 +30,7 @@ type conn struct {
 	// idleSince is when the last request began or ended, in Unix nanoseconds. It is 0 while a
 	// complete request waits for its answer.
 	idleSince atomic.Int64
-
-	// Used by http1Conn.
-	isIdle atomic.Bool // no request has begun
-	watch  func()      // called when a request is complete; nil on connections of net/http
-	unread []byte      // was read, but not used
+	isUsed    atomic.Bool // a request has arrived
 }
 
 type connKey struct{}
@@ -46,9 +40,6 @@ type connKey struct{}
 func Received(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
 		c.idleSince.Store(0)
-		if c.watch != nil {
-			c.watch()
-		}
 	}
 }
 
@@ -116,22 +107,16 @@ func (l *limitedListener) Close() error {
 	return l.Listener.Close()
 }
 
-// connections returns those that are open.
-func (l *limitedListener) connections() []*conn {
+// closeUnused closes the connections without a first request, for which http.Server.Shutdown would wait five seconds.
+func (l *limitedListener) closeUnused() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Collect(maps.Keys(l.open))
-}
 
-// Read implements net.Conn.
-func (c *conn) Read(p []byte) (int, error) {
-	if len(c.unread) > 0 {
-		n := copy(p, c.unread)
-		c.unread = c.unread[n:]
-		return n, nil
+	for c := range l.open {
+		if !c.isUsed.Load() {
+			_ = c.Conn.Close()
+		}
 	}
-
-	return c.Conn.Read(p)
 }
 
 // Close implements net.Conn.
@@ -171,6 +156,7 @@ func noteState(raw net.Conn, state http.ConnState) {
 	case state == http.StateHijacked:
 		c.idleSince.Store(0)
 	case state == http.StateActive || state == http.StateIdle:
+		c.isUsed.Store(true)
 		c.idleSince.Store(time.Now().UnixNano())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -62,7 +63,7 @@ func echo(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// Hazard: a request that net/http gets from us is cut, or lost.
+// Hazard: a request that follows one of another kind is cut, or lost.
 func TestRequestsOfAllKindsShareAConnection(t *testing.T) {
 	t.Parallel()
 	e := endpoint(t, "a", "")
@@ -135,6 +136,59 @@ func TestARefusalReachesAClientThatStillSends(t *testing.T) {
 	})
 	c := dial(t, e)
 	c.expect("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n"+strings.Repeat("x", 500_000), "413 no")
+}
+
+// Hazard: a refused client holds its connection without an answer, since the server waits for its body.
+func TestARefusalDoesNotWaitForTheBody(t *testing.T) {
+	t.Parallel()
+	e := endpoint(t, "a", "/a")
+	attach(t, e, echo)
+
+	c := dial(t, e)
+	c.expect("POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\nx", "404 no route listens at this path")
+	if _, err := c.in.ReadByte(); err != io.EOF {
+		t.Errorf("the connection stays open: %v", err)
+	}
+}
+
+// Hazard: a client that closes its half of the connection after the request loses its message.
+func TestARequestOutlivesAHangUpForAMoment(t *testing.T) {
+	t.Parallel()
+	e := endpoint(t, "a", "")
+	began := time.Now()
+	attach(t, e, func(w http.ResponseWriter, r *http.Request) bool {
+		<-r.Context().Done()
+		fmt.Fprint(w, time.Since(began) >= hangUpGrace)
+
+		return true
+	})
+
+	c := dial(t, e)
+	c.expect("GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+	_ = c.Conn.(*net.TCPConn).CloseWrite()
+	c.expect("", "200 true")
+}
+
+// Hazard: a client holds memory or a connection with headers that never end.
+func TestHeadersAreLimitedInSizeAndTime(t *testing.T) {
+	t.Parallel()
+	e := endpoint(t, "a", "")
+	attach(t, e, echo)
+
+	const head = "GET / HTTP/1.1\r\nHost: h\r\nX: "
+	dial(t, e).expect(head+strings.Repeat("x", 63<<10)+"\r\n\r\n", "200 GET")
+	dial(t, e).expect(head+strings.Repeat("x", 80<<10)+"\r\n\r\n", "431 431 Request Header Fields Too Large")
+
+	e = endpoint(t, "a", "")
+	e.Settings.HeaderTimeout = 50 * time.Millisecond
+	attach(t, e, echo)
+	for _, text := range []string{"", head} {
+		c := dial(t, e)
+		c.expect(text)
+		if _, err := io.ReadAll(c); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the connection stays open after %q", text)
+		}
+	}
 }
 
 // Hazard: requests of clients that have gone keep the others waiting.

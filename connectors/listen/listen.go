@@ -258,7 +258,6 @@ func shutdownServers(ctx context.Context, servers []*server) {
 				_ = s.http.Close()
 			}
 		})
-		all.Go(func() { s.endHTTP1(ctx) })
 	}
 
 	all.Wait()

@@ -403,7 +403,7 @@ func TestTheEndOfTheProcessWaitsForAnswersButNotForRuns(t *testing.T) {
 
 	<-entered
 	<-refused
-	idle := dial(t, e)
+	unused, idle := dial(t, e), dial(t, e)
 	idle.expect("GET /nowhere HTTP/1.1\r\nHost: h\r\n\r\n", "404 no route listens at this path")
 	ended := make(chan struct{})
 	go func() {
@@ -414,8 +414,10 @@ func TestTheEndOfTheProcessWaitsForAnswersButNotForRuns(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 
-	if _, err := idle.in.ReadByte(); err != io.EOF {
-		t.Errorf("an idle connection stays open: %v", err)
+	for _, c := range []*rawClient{unused, idle} {
+		if _, err := c.in.ReadByte(); err != io.EOF {
+			t.Errorf("an idle connection stays open: %v", err)
+		}
 	}
 
 	close(release)

@@ -38,13 +38,9 @@ type port struct {
 type server struct {
 	port     *port
 	http     http.Server
-	limited  *limitedListener
-	listener net.Listener // on top of limited
+	listener net.Listener
 	// isRetired asks clients to close their connections.
 	isRetired atomic.Bool
-	// http1Conns counts the connections that net/http doesn't manage.
-	http1Conns *Calls
-	isEnding   atomic.Bool
 	// streams counts HTTP/2 requests. One connection can carry many at once.
 	streams    atomic.Int64
 	maxStreams int
@@ -205,14 +201,13 @@ func (p *port) startServer(config *tls.Config, log *slog.Logger) error {
 
 	limited := &limitedListener{Listener: listener, limit: p.settings.MaxConnections, log: log, open: map[*conn]struct{}{}}
 	limited.closed.L = &limited.mu
-	s := &server{port: p, limited: limited, http1Conns: NewCalls(), maxStreams: p.settings.MaxConnections}
-	s.listener = http1Listener{limited, s}
+	s := &server{port: p, listener: limited, maxStreams: p.settings.MaxConnections}
 	if config != nil {
 		s.listener = tls.NewListener(limited, config)
 	}
 
 	s.http = http.Server{
-		Handler:           s,
+		Handler:           withGrace(s),
 		ReadHeaderTimeout: p.settings.HeaderTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -226,6 +221,7 @@ func (p *port) startServer(config *tls.Config, log *slog.Logger) error {
 	s.http.Protocols.SetHTTP1(true)
 	s.http.Protocols.SetHTTP2(true)
 	s.http.Protocols.SetUnencryptedHTTP2(true)
+	s.http.RegisterOnShutdown(limited.closeUnused)
 	p.servers = append(p.servers, s)
 	go func() {
 		if err := s.http.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {

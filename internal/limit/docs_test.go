@@ -51,7 +51,7 @@ var constants = map[string][]string{
 	"an AMQP queue": {"connectors/amqp/client.go:maxShortString"},
 	"HTTP headers": {
 		"connectors/listen/listen.go:maxHeaderBytes",
-		"internal/dial/httpclient/http1.go:maxResponseHeader",
+		"internal/dial/httpclient/httpclient.go:maxResponseHeader",
 		"cluster/api/server.go:maxHeaderBytes",
 	},
 	"answers": {

@@ -8,34 +8,27 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
-
-	"github.com/mqbridge/mqb/internal/dial/http1"
 )
 
-// Exchange is a request with its answer. After Finish, its memory serves the next request.
+// smallPayload is the size of the write buffer of net/http.
+const smallPayload = 4 << 10
+
+// Exchange is a request. After Finish, its memory serves the next request.
 type Exchange struct {
 	// Request has the method, the URL, the host and the headers. Payload is its body.
 	Request http.Request
 	Payload []byte
 
-	out      []byte
-	parser   http1.Parser
-	response http.Response
-	answer   answerBody
-	readers  sync.WaitGroup // of Payload, in net/http
+	readers sync.WaitGroup // of Payload, in net/http
 }
 
-// Send sends a request to the service of the client. For small requests it takes far less CPU time
-// than RoundTrip. Close the body of the response, then call Finish, even after an error.
+// Send sends a request to the service of the client.
+// Close the body of the response, then call Finish, even after an error.
 func (c *Client) Send(ctx context.Context, x *Exchange) (*http.Response, error) {
 	x.Request.ContentLength = int64(len(x.Payload))
-	if response, err := c.http1.send(ctx, x); !errors.Is(err, errNotOrdinary) {
-		return response, err
-	}
-
 	req := x.Request.Clone(ctx) // net/http may use it after it has returned
 	switch {
-	case len(x.Payload) > alwaysSent:
+	case len(x.Payload) > smallPayload:
 		req.GetBody = x.openPayload
 	case len(x.Payload) > 0:
 		// net/http sends the body together with the headers if it recognizes the reader's type.
@@ -47,7 +40,12 @@ func (c *Client) Send(ctx context.Context, x *Exchange) (*http.Response, error) 
 		req.Body, _ = req.GetBody()
 	}
 
-	return c.RoundTrip(req)
+	response, err := c.RoundTrip(req)
+	if errors.Is(err, io.EOF) {
+		return nil, io.ErrUnexpectedEOF // the service hung up without an answer
+	}
+
+	return response, err
 }
 
 // Finish returns when nobody reads the payload any more.

@@ -29,13 +29,17 @@ type Settings struct {
 	KeepAlive, IdleTimeout time.Duration
 }
 
-const defaultConnectTimeout = 10 * time.Second
+const (
+	defaultConnectTimeout = 10 * time.Second
+	// maxResponseHeader limits the headers of a response.
+	maxResponseHeader = 256 << 10
+	maxIdle           = 1 << 10
+)
 
 // Client is a client of one service. It doesn't follow redirects, so that no credentials go to
 // another server unnoticed.
 type Client struct {
 	*http.Transport
-	http1   *http1Transport
 	target  *url.URL
 	timeout time.Duration
 }
@@ -60,18 +64,8 @@ func New(s Settings) (*Client, error) {
 		IdleConnTimeout:        s.IdleTimeout,
 		MaxResponseHeaderBytes: maxResponseHeader,
 	}
-	address := c.address()
-	c.http1 = &http1Transport{
-		dial:        func(ctx context.Context) (net.Conn, error) { return dialer.DialContext(ctx, "tcp", address) },
-		idleTimeout: s.IdleTimeout,
-	}
-	return c, nil
-}
 
-// CloseIdleConnections closes the connections without a request.
-func (c *Client) CloseIdleConnections() {
-	c.http1.closeIdle()
-	c.Transport.CloseIdleConnections()
+	return c, nil
 }
 
 // address returns host and port of the target.

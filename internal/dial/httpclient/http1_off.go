@@ -1,5 +1,0 @@
-//go:build mqbnethttp
-
-package httpclient
-
-const usesHTTP1 = false
