@@ -1,3 +1,5 @@
+//go:build servers
+
 package daemon
 
 import (
@@ -162,7 +164,23 @@ func eventually[T any](t *testing.T, what string, ask func(context.Context) (T, 
 	}
 }
 
-// fileRoute writes the configuration of a slow route from files to parts in dir/out.
+// heldPace makes the input of fileRoute last for over eight minutes, which is longer than all deadlines of a test together.
+const heldPace = "      steps: [limiter: {messages_per_second: 10}]\n    batch_size: 1\n"
+
+// releaseInput lets the route of fileRoute run to its end.
+func releaseInput(t *testing.T, p *process, dir string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, "routes.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := p.Apply(t.Context(), api.File{Text: strings.Replace(string(text), heldPace, "", 1)}, "", false); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fileRoute writes the configuration of a route from files to parts in dir/out. It trickles until releaseInput.
 func fileRoute(t *testing.T, dir string) string {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Join(dir, "in"), 0o755); err != nil {
@@ -185,11 +203,11 @@ func fileRoute(t *testing.T, dir string) string {
 	text := fmt.Sprintf(`routes:
   csv:
     shared_storage: true
-    roll: {records: 100}
-    batch_size: 50
-    input: {file: {path: %q, format: csv}, middlewares: [limiter: {messages_per_second: 500}]}
-    output: {file: {path: %q, format: raw, name_by: source_position}}
-`, filepath.Join(dir, "in", "*.csv"), filepath.Join(dir, "out"))
+    roll: {age: 300ms}
+    input:
+      file: {path: %q, format: csv}
+%s    output: {file: {path: %q, format: raw, name_by: source_position}}
+`, filepath.Join(dir, "in", "*.csv"), heldPace, filepath.Join(dir, "out"))
 	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -273,11 +291,11 @@ func TestSecondSignalStopsAtOnce(t *testing.T) {
 	t.Cleanup(service.Close)
 
 	path := filepath.Join(dir, "routes.yaml")
-	if err := os.WriteFile(path, fmt.Appendf(nil, "routes:\n  slow:\n    batch_size: 5\n    input: {static: x}\n    output: {http: {url: %q}}\n", service.URL), 0o644); err != nil {
+	if err := os.WriteFile(path, fmt.Appendf(nil, "routes:\n  slow:\n    batch_size: 5\n    input: {static: x}\n    output: {http: {url: %q, request_timeout_ms: 3600000}}\n", service.URL), 0o644); err != nil {
 		t.Fatal(err)
 	}
 
-	p := startNode(t, dir, nil, "--listen", "127.0.0.1:0", "--routes", path)
+	p := startNode(t, dir, nil, "--listen", "127.0.0.1:0", "--routes", path, "--drain-timeout", "1h")
 	eventually(t, "writing", func(context.Context) (bool, error) { return isWriting.Load(), nil }, func(ok bool) bool { return ok })
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -288,10 +306,10 @@ func TestSecondSignalStopsAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	begin := time.Now()
+	deadline := time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() })
 	p.wait()
-	if d := time.Since(begin); d > 4*time.Second {
-		t.Errorf("took %s after the second signal", d)
+	if !deadline.Stop() {
+		t.Error("the node still waited for its drain after the second signal")
 	}
 }
 

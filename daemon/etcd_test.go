@@ -77,6 +77,7 @@ func TestTwoNodesOnEtcdAndOneIsKilled(t *testing.T) {
 		}
 	}
 
+	releaseInput(t, one, dir)
 	eventually(t, "done", all, func(v api.Leases) bool {
 		for _, l := range v.Leases {
 			if l.State != lease.StateDone {

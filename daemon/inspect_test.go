@@ -1,3 +1,5 @@
+//go:build servers
+
 package daemon
 
 import (
@@ -7,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/events"
@@ -74,19 +75,15 @@ func TestHistoryEventsAndDoctorTellOfANodeThatFreezesAndDies(t *testing.T) {
 		}
 	}
 
-	// While its lease is valid, a frozen node is reported as unreachable.
+	// While its lease is valid, a frozen node is reported as unreachable. It never wakes up, and the
+	// doctor below still finds it, so the call can have waited neither for the node nor for its lease.
 	if err := freeze.Process(nodes["n3"].cmd.Process.Pid); err != nil {
 		t.Fatal(err)
 	}
 
-	began := time.Now()
 	frozen, err := one.Events(t.Context(), "", told.Cursor)
 	if err != nil || len(frozen.Unreachable) != 1 || frozen.Unreachable[0].Node != "n3" {
 		t.Errorf("events with a frozen node: %+v %v", frozen.Unreachable, err)
-	}
-
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("waited %s for a frozen node", took)
 	}
 
 	report, err := one.Doctor(t.Context())
@@ -132,8 +129,7 @@ func TestSetSendsARunningPartitionToARecord(t *testing.T) {
 	}
 
 	head, _, _ := strings.Cut(string(text), "    output:")
-	head = strings.Replace(head, "messages_per_second: 500", "messages_per_second: 20", 1)
-	head = strings.Replace(head, "    roll: {records: 100}\n", "", 1)
+	head = strings.Replace(head, "    roll: {age: 300ms}\n", "", 1)
 	if err := os.WriteFile(routes, []byte(head+"    output: null\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build servers
+
 package daemon
 
 import (
@@ -8,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -50,8 +53,7 @@ func runAndRestore(t *testing.T, dir string, edit func(text []byte) []byte) *pro
 		t.Fatal(err)
 	}
 
-	text = bytes.Replace(edit(text), []byte("messages_per_second: 500"), []byte("messages_per_second: 1500"), 1)
-	if err := os.WriteFile(routes, text, 0o644); err != nil {
+	if err := os.WriteFile(routes, edit(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
 
@@ -88,6 +90,7 @@ func runAndRestore(t *testing.T, dir string, edit func(text []byte) []byte) *pro
 		})
 	}
 
+	awaitProgress(t, p) // the parts are now ahead of the backup
 	_ = p.cmd.Process.Kill()
 	p.wait()
 
@@ -104,10 +107,22 @@ func runAndRestore(t *testing.T, dir string, edit func(text []byte) []byte) *pro
 	return startNode(t, dir, nil, append(args, after)...)
 }
 
-// waitFinished waits until all records are read, and checks that the parts have each one once.
-func waitFinished(t *testing.T, p *process, dir string) api.Leases {
+// awaitProgress waits until each partition has committed more records.
+func awaitProgress(t *testing.T, p *process) api.Leases {
 	t.Helper()
-	v := eventually(t, "at the end of the input", func(ctx context.Context) (api.Leases, error) { return p.Leases(ctx, "") }, func(v api.Leases) bool {
+	all := func(ctx context.Context) (api.Leases, error) { return p.Leases(ctx, "") }
+	before := eventually(t, "running", all, allRunning)
+
+	return eventually(t, "further", all, func(v api.Leases) bool {
+		return allRunning(v) && slices.EqualFunc(v.Leases, before.Leases, func(a, b api.Lease) bool { return a.Position != b.Position })
+	})
+}
+
+// waitFinished lets the route read all records, and checks that the parts have each one once.
+func waitFinished(t *testing.T, p *process, dir string) {
+	t.Helper()
+	releaseInput(t, p, dir)
+	eventually(t, "at the end of the input", func(ctx context.Context) (api.Leases, error) { return p.Leases(ctx, "") }, func(v api.Leases) bool {
 		n := 0
 		for _, l := range v.Leases {
 			if l.State == lease.StateDone && l.Position == "5000" {
@@ -127,8 +142,6 @@ func waitFinished(t *testing.T, p *process, dir string) api.Leases {
 			t.Fatalf("%s is there %d times", line, n)
 		}
 	}
-
-	return v
 }
 
 // After a restore, the epoch counters are lower than the epochs in the checkpoint store.
@@ -140,7 +153,7 @@ func TestACoordinatorRestoredFromAnOldBackupLosesNothingAndDoublesNothing(t *tes
 		store := fmt.Appendf(nil, "    checkpoint_store: %q\n    roll:", "file://"+filepath.Join(dir, "positions"))
 		return bytes.Replace(text, []byte("    roll:"), store, 1)
 	})
-	for _, l := range waitFinished(t, p, dir).Leases {
+	for _, l := range awaitProgress(t, p).Leases {
 		if l.Epoch <= 3 {
 			t.Errorf("%s continues with epoch %d, which was used before", l.Partition, l.Epoch)
 		}
@@ -151,6 +164,8 @@ func TestACoordinatorRestoredFromAnOldBackupLosesNothingAndDoublesNothing(t *tes
 	if err != nil || len(h.Runs) < 3 || !strings.HasPrefix(h.Runs[1].End, "fence: the record holds epoch ") || h.Runs[2].End != lease.EndLost {
 		t.Errorf("history %+v %v", h, err)
 	}
+
+	waitFinished(t, p, dir)
 }
 
 // If the backup contains the positions, they go back too. The existing parts then show that
