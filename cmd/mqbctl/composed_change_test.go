@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 )
 
+//tier:all
 func TestARandomTransformBeforeASwitchLosesNoRecord(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(more string) string {
@@ -31,6 +32,7 @@ func TestARandomTransformBeforeASwitchLosesNoRecord(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAChangedTransformBeforeASwitchWaitsForTheOutputs(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(middlewares, more string) string {
@@ -50,6 +52,8 @@ func TestAChangedTransformBeforeASwitchWaitsForTheOutputs(t *testing.T) {
 }
 
 // Hazard: the stored choices for the slow output now lead to one that has passed their records.
+//
+//tier:all
 func TestStoredChoicesNeverLeadToAnotherOutput(t *testing.T) {
 	c := newComposedRoute(t)
 	service := c.echo(func(*http.Request, string) int { return http.StatusOK })
@@ -69,6 +73,7 @@ func TestStoredChoicesNeverLeadToAnotherOutput(t *testing.T) {
 	c.wantFile("a", numbered(0, 6))
 }
 
+//tier:all
 func TestTheUncommittedTailOfAFileIsCutWhenOutputsComeAndGo(t *testing.T) {
 	c := newComposedRoute(t)
 	c.run(2, toFile("a"))
@@ -85,6 +90,7 @@ func TestTheUncommittedTailOfAFileIsCutWhenOutputsComeAndGo(t *testing.T) {
 	c.wantFile("b", numbered(2, 4))
 }
 
+//tier:all
 func TestTheLastOutputOfAFanoutKeepsItsPosition(t *testing.T) {
 	c := newComposedRoute(t)
 	c.wantError(6, "fanout: ["+toFile("a")+", {"+toFile("b")+", "+failsAt3+"}]", "record 3")
@@ -92,6 +98,7 @@ func TestTheLastOutputOfAFanoutKeepsItsPosition(t *testing.T) {
 	c.wantFile("a", numbered(0, 7))
 }
 
+//tier:all
 func TestTheRecordOfATableAmongSeveralOutputsIsShownAndAdopted(t *testing.T) {
 	c := newComposedRoute(t)
 	const table = `sqlx: {url: "sqlite://DIR/a.db?mode=rwc", auto_create_table: true, table: `
@@ -145,6 +152,7 @@ func (c *composedRoute) changeTable(statements string) {
 	}
 }
 
+//tier:all
 func TestASwitchLosesNoRowThatIsUpdatedAfterAFailure(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: n}`
@@ -160,6 +168,8 @@ func TestASwitchLosesNoRowThatIsUpdatedAfterAFailure(t *testing.T) {
 }
 
 // Hazard: a deleted row passes its number on to the next one, which the faster output then skips.
+//
+//tier:all
 func TestAFanoutLosesNoRowIfOthersAreDeletedAfterAFailure(t *testing.T) {
 	for _, column := range []string{"n", "at"} {
 		t.Run(column, func(t *testing.T) {
@@ -180,6 +190,8 @@ func TestAFanoutLosesNoRowIfOthersAreDeletedAfterAFailure(t *testing.T) {
 }
 
 // Hazard: a new filter makes the reader skip blank lines, so records get numbers that an output has passed.
+//
+//tier:all
 func TestANewFilterDoesNotRenumberTheRecordsAfterBlankLines(t *testing.T) {
 	c := newComposedRoute(t)
 	path := writeFile(t, "gaps", "\n\n"+numbered(0, 2))
@@ -195,6 +207,7 @@ func TestANewFilterDoesNotRenumberTheRecordsAfterBlankLines(t *testing.T) {
 	c.wantFile("a", "\n\n"+numbered(0, 5))
 }
 
+//tier:all
 func TestAFileOfTwoConditionsGetsNoMoreRecordsWhileItIsAhead(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(second, more string) string {
@@ -208,6 +221,7 @@ func TestAFileOfTwoConditionsGetsNoMoreRecordsWhileItIsAhead(t *testing.T) {
 	c.wantFile("b", numbered(1, 5))
 }
 
+//tier:all
 func TestADeadLetterThatItsMiddlewareRefusesIsNotLost(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(transform string) string {

@@ -28,6 +28,8 @@ func either(condition, moreOfA, moreOfB string) string {
 }
 
 // Hazard: the new delimiter makes one record of the file, with a number that output a has passed.
+//
+//tier:all
 func TestAChangedInputWaitsUntilTheOutputsHaveCaughtUp(t *testing.T) {
 	c := newComposedRoute(t)
 	c.wantError(6, pair(`, middlewares: [filter: "len(n) > 0"]`), "record 0")
@@ -44,6 +46,8 @@ func TestAChangedInputWaitsUntilTheOutputsHaveCaughtUp(t *testing.T) {
 }
 
 // The previous address may be gone, so the operator could not restore it.
+//
+//tier:all
 func TestAnInputMayGetAnotherURLWhileAnOutputIsAhead(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: n}`
@@ -67,6 +71,7 @@ func (c *composedRoute) refusesAt3() string {
 	})
 }
 
+//tier:all
 func TestReadingResumesAtTheSlowestOutputEvenIfItIsGone(t *testing.T) {
 	for name, next := range map[string]string{"fanout": "fanout: [" + toFile("a") + "]", "single": toFile("a")} {
 		t.Run(name, func(t *testing.T) {
@@ -83,6 +88,8 @@ func TestReadingResumesAtTheSlowestOutputEvenIfItIsGone(t *testing.T) {
 
 // Hazard: each output passes the record in the run that gives it to the other one, which fails.
 // After pack, the switch can't store its choices.
+//
+//tier:all
 func TestASwitchThatChangesAfterTwoFailuresLosesNoRecord(t *testing.T) {
 	c := newComposedRoute(t)
 	const packed, fails = ", middlewares: [pack: {}]", `, middlewares: [filter: "len(n) > 0"]`
@@ -99,6 +106,7 @@ func TestASwitchThatChangesAfterTwoFailuresLosesNoRecord(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAnOutputOfASwitchBecomesTheOnlyOneAfterTheOthersHaveCaughtUp(t *testing.T) {
 	c := newComposedRoute(t)
 	c.wantError(6, either("n > 4", "", ", "+failsAt3), "record 3")
@@ -108,6 +116,7 @@ func TestAnOutputOfASwitchBecomesTheOnlyOneAfterTheOthersHaveCaughtUp(t *testing
 	c.wantFile("a", numbered(5, 7))
 }
 
+//tier:all
 func TestANewOutputDoesNotInheritThePositionOfAFormerOneWithItsName(t *testing.T) {
 	c := newComposedRoute(t)
 	slow := toFile("b") + ", " + failsAt3
@@ -119,6 +128,8 @@ func TestANewOutputDoesNotInheritThePositionOfAFormerOneWithItsName(t *testing.T
 }
 
 // Hazard: the stored choices went with the switch, and new ones lead to an output that is ahead.
+//
+//tier:all
 func TestASwitchThatReturnsWithoutItsChoicesIsRefused(t *testing.T) {
 	c := newComposedRoute(t)
 	const random = "n != 3 and n != 4 and rand(9) > 4"
@@ -128,6 +139,8 @@ func TestASwitchThatReturnsWithoutItsChoicesIsRefused(t *testing.T) {
 }
 
 // Hazard: the first settings get their old record back, and the file is cut to the length of that time.
+//
+//tier:all
 func TestAFileWithoutANameKeepsItsRecordsWhenItsSettingsChangeAndChangeBack(t *testing.T) {
 	c := newComposedRoute(t)
 	changed := strings.Replace(pair(""), "raw", "raw, fsync: periodic", 1)
@@ -150,6 +163,7 @@ func (c *composedRoute) wantRows(table string, want int) {
 	}
 }
 
+//tier:all
 func TestATableWithoutANameThatChangesWhileItIsAheadGetsNoRowTwice(t *testing.T) {
 	c := newComposedRoute(t)
 	c.wantError(6, "fanout: ["+toTable("a", "")+", {"+toTable("b", "")+", "+failsAt3+"}]", "record 3")
@@ -163,6 +177,7 @@ func TestATableWithoutANameThatChangesWhileItIsAheadGetsNoRowTwice(t *testing.T)
 	c.wantRows("b", 7)
 }
 
+//tier:all
 func TestTheRecordsOfTablesAmongSeveralOutputsAreRemoved(t *testing.T) {
 	c := newComposedRoute(t)
 	c.run(3, "fanout: ["+toTable("a", "")+", "+toTable("b", "")+"]")
@@ -174,6 +189,7 @@ func TestTheRecordsOfTablesAmongSeveralOutputsAreRemoved(t *testing.T) {
 	c.wantRows("mqb_checkpoints", 0)
 }
 
+//tier:all
 func TestASwitchDoesNotApplyTheChoiceForADeletedRowToTheNextOne(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: at}`
@@ -185,6 +201,8 @@ func TestASwitchDoesNotApplyTheChoiceForADeletedRowToTheNextOne(t *testing.T) {
 }
 
 // Hazard: a pipe numbers its records from 0 again, and the outputs skip as many as they have written.
+//
+//tier:all
 func TestAPipeIsNotResumedIntoSeveralOutputs(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input = toFile("pipe")
@@ -210,6 +228,7 @@ func TestAPipeIsNotResumedIntoSeveralOutputs(t *testing.T) {
 	<-written
 }
 
+//tier:all
 func TestAReaderKeepsItsProgressWhenOtherOutputsComeAndGo(t *testing.T) {
 	c := newComposedRoute(t)
 	queue := writeFile(t, "queue", numbered(0, 9))

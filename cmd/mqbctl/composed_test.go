@@ -101,6 +101,8 @@ func TestRecordsBeforeABadOnePassAllMiddlewares(t *testing.T) {
 }
 
 // Hazard: a file gets back an old checkpoint record, and is truncated to the length in it.
+//
+//tier:all
 func TestAFileKeepsItsRecordsWhenOtherOutputsComeAndGo(t *testing.T) {
 	c := newComposedRoute(t)
 	one, two := "fanout: ["+toFile("a")+"]", "fanout: ["+toFile("a")+", "+toFile("b")+"]"
@@ -121,6 +123,7 @@ func TestARenamedOutputKeepsItsPosition(t *testing.T) {
 	c.wantFile("c", numbered(3, 6))
 }
 
+//tier:all
 func TestAChangedSwitchWaitsUntilItsOutputsHaveCaughtUp(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(condition, more string) string {
@@ -136,6 +139,8 @@ func TestAChangedSwitchWaitsUntilItsOutputsHaveCaughtUp(t *testing.T) {
 }
 
 // The service first accepts all records, and then says that it knows them.
+//
+//tier:all
 func TestARecordFollowsTheFirstChoiceOfASwitch(t *testing.T) {
 	c := newComposedRoute(t)
 	var seen sync.Map
@@ -156,6 +161,7 @@ func TestARecordFollowsTheFirstChoiceOfASwitch(t *testing.T) {
 	c.wantFile("known", "")
 }
 
+//tier:all
 func TestARandomSwitchLosesNoRecordAfterAFailure(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(more string) string {
@@ -180,6 +186,7 @@ func TestOutputsMayBeNamedOutAndDLQ(t *testing.T) {
 	c.wantFile("b", "n\n0\n1\n2\n")
 }
 
+//tier:all
 func TestATableAmongSeveralOutputsCanBeResetAndMoved(t *testing.T) {
 	c := newComposedRoute(t)
 	version := func(database, more string) string {
@@ -196,6 +203,7 @@ func TestATableAmongSeveralOutputsCanBeResetAndMoved(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestARecordIsCountedOnceHoweverManyOutputsGetIt(t *testing.T) {
 	c := newComposedRoute(t)
 	branch := func(name string) string {
@@ -269,6 +277,7 @@ func TestTopShowsTheRateOfEachOutput(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestARunWaitsForRoutesThatReadMemoryTopics(t *testing.T) {
 	c := newComposedRoute(t)
 	c.run(50, "memory: DIR/1, middlewares: [delay: {delay_ms: 10}]}\n"+

@@ -46,6 +46,7 @@ func callCopy(t *testing.T, body string, args ...string) (status int, answer str
 	return status, answer
 }
 
+//tier:all
 func TestCallersOfACopyWithALimitGetRepliesAndRefusals(t *testing.T) {
 	t.Parallel()
 	if status, answer := callCopy(t, "hello", "response:", "--limit", "5"); status != http.StatusOK || answer != "hello" {

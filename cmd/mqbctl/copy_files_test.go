@@ -58,6 +58,7 @@ func copyTo(t *testing.T, name, text, out string, args ...string) (string, run.S
 	return string(got), s, r
 }
 
+//tier:all
 func TestTextThatIsNotUTF8IsNeverReplaced(t *testing.T) {
 	t.Parallel()
 	for _, out := range []string{"out.jsonl", "out.csv"} {

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:all
 func TestAListForATextColumnIsNotADecimalComma(t *testing.T) {
 	t.Parallel()
 	insert := "insert_query=" + url.PathEscape("INSERT INTO t (tags, weight) VALUES (${payload:Tags}, ${payload:weight})")

@@ -53,6 +53,7 @@ func wantEntries(t *testing.T, dir, want string) {
 	}
 }
 
+//tier:all
 func TestOverwriteReplacesOnlyWithACompleteFile(t *testing.T) {
 	t.Parallel()
 	for name, empty := range map[string]string{"out.csv": "b\n", "out.jsonl.gz": "", "out.parquet": "", "out.avro": ""} {

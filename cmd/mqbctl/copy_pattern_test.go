@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+//tier:all
 func TestAPatternResumesAnywhereInTheOrderOfItsNames(t *testing.T) {
 	t.Parallel()
 	in, want, rows := t.TempDir(), "id,month\n", 0

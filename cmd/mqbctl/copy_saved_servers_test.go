@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestSavedFilesFillATableLikeTheCleanOne(t *testing.T) {
 	t.Parallel()
 	admin := harness.Postgres(t).NewDatabase(t)

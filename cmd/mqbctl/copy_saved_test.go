@@ -133,6 +133,7 @@ func copySaved(t *testing.T, file savedFile, destination string) (_ result, isRe
 	return r, true
 }
 
+//tier:all
 func TestSavedFilesAreCopiedLikeTheCleanOne(t *testing.T) {
 	t.Parallel()
 	for _, file := range slices.DeleteFunc(savedFiles(), func(file savedFile) bool { return file.needsTypes }) {
@@ -160,6 +161,7 @@ func TestSavedFilesAreCopiedLikeTheCleanOne(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestACopyTellsWhatMayNotBeMeant(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, out, want string }{

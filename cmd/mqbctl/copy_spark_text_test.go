@@ -8,6 +8,7 @@ import (
 	"testing"
 )
 
+//tier:all
 func TestCSVOfSparkIsReadOrNamesItsKey(t *testing.T) {
 	t.Parallel()
 	const part = "part-00000-41e2e6a0-c000.csv"
@@ -41,6 +42,7 @@ func TestCSVOfSparkIsReadOrNamesItsKey(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAThousandsPointNeverMakesAFraction(t *testing.T) {
 	t.Parallel()
 	filler := strings.Repeat("980;"+strings.Repeat("x", 500)+"\n", 1000) // more than a batch
@@ -69,6 +71,7 @@ func TestAThousandsPointNeverMakesAFraction(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestFoldersOfTextFiles(t *testing.T) {
 	t.Parallel()
 	for format, text := range map[string]string{"csv": "id\n1\n", "json": `{"id":"1"}` + "\n"} {

@@ -72,6 +72,8 @@ func readLines(t *testing.T, dir string) []string {
 
 // Regression: a very short copy could end before mqbctl waited for its end, and was then
 // not reported as complete.
+//
+//tier:all
 func TestCopyDrainOfAGoodCopyExitsWithZero(t *testing.T) {
 	t.Parallel()
 	for n := range 20 {
@@ -221,6 +223,7 @@ func TestCopyWaitDoesNotCountTheWaitForMemory(t *testing.T) {
 	})
 }
 
+//tier:all
 func TestCopyWaitEndsWhenNothingCame(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -253,6 +256,8 @@ func closedPort(t *testing.T) string {
 
 // If nothing was delivered, an unreachable system ends the copy soon. The message shows the
 // connection error, not a timeout.
+//
+//tier:all
 func TestCopyToOrFromADeadPortFailsInSecondsWithTheRealCause(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -261,19 +266,16 @@ func TestCopyToOrFromADeadPortFailsInSecondsWithTheRealCause(t *testing.T) {
 		{in, "postgres://u:geheim@" + port + "/d?table=t"},
 		{"kafka://" + port + "/t", "null:"},
 	} {
-		started := time.Now()
 		_, r := copyFiles(t, dir, uris[0], uris[1], "--drain", "--connect-timeout", "3s")
-		if r.code != 4 || !strings.Contains(r.err, "connection refused") || strings.Contains(r.err, "geheim") {
+		if r.code != 4 || !strings.Contains(r.err, "within 3s") || !strings.Contains(r.err, "connection refused") || strings.Contains(r.err, "geheim") {
 			t.Errorf("%v: %+v", uris, r)
-		}
-
-		if took := time.Since(started); took > 25*time.Second {
-			t.Errorf("%v took %v", uris, took)
 		}
 	}
 }
 
 // A permanent error ends the copy at once, and the message shows only that error.
+//
+//tier:all
 func TestAMisconfiguredEndpointEndsAtOnceAndDoesNotReconnectForEver(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -282,8 +284,7 @@ func TestAMisconfiguredEndpointEndsAtOnceAndDoesNotReconnectForEver(t *testing.T
 		t.Fatal(err)
 	}
 
-	started := time.Now()
-	_, r := copyFiles(t, dir, csvFile(t, dir, 10), file+"/", "--connect-timeout", "1m")
+	_, r := copyFiles(t, dir, csvFile(t, dir, 10), file+"/", "--connect-timeout", "1h")
 	if r.code == 0 || !strings.Contains(r.err, "director") {
 		t.Errorf("%+v", r)
 	}
@@ -294,13 +295,41 @@ func TestAMisconfiguredEndpointEndsAtOnceAndDoesNotReconnectForEver(t *testing.T
 		t.Errorf("following: %+v", r)
 	}
 
-	_, r = copyFiles(t, dir, filepath.Join(dir, "absent.csv"), filepath.Join(dir, "out")+"/", "--connect-timeout", "1m")
+	_, r = copyFiles(t, dir, filepath.Join(dir, "absent.csv"), filepath.Join(dir, "out")+"/", "--connect-timeout", "1h")
 	if !strings.Contains(r.err, "absent.csv") {
 		t.Errorf("absent: %+v", r)
 	}
+}
 
-	if took := time.Since(started); took > 10*time.Second {
-		t.Errorf("took %v", took)
+// BenchmarkGivingUp bounds how long a user waits for a command that can't succeed.
+func BenchmarkGivingUp(b *testing.B) {
+	b.Chdir(b.TempDir())
+	for _, name := range []string{"in.csv", "file"} {
+		if err := os.WriteFile(name, []byte("id\n1\n"), 0o600); err != nil {
+			b.Fatal(err)
+		}
+	}
+
+	port := fmt.Sprintf("127.0.0.1:%d", harness.FreePort(b))
+	for _, c := range []struct {
+		name, command string
+		bound         time.Duration
+	}{
+		{"dead output", "copy in.csv postgres://u@" + port + "/d?table=t --connect-timeout 3s --data-dir state", 25 * time.Second},
+		{"dead input", "copy kafka://" + port + "/t null: --connect-timeout 3s --data-dir state", 25 * time.Second},
+		{"wrong output", "copy in.csv file/ --drain=false --connect-timeout 1s --data-dir state", 10 * time.Second},
+		{"completion", "__complete --server " + port + " pause o", 5 * time.Second},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			var printed strings.Builder
+			for b.Loop() {
+				execute(b.Context(), strings.Fields(c.command), strings.NewReader(""), &printed, &printed)
+			}
+
+			if took := b.Elapsed() / time.Duration(b.N); took > c.bound {
+				b.Errorf("took %v: %s", took, &printed)
+			}
+		})
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 )
 
+//tier:all
 func TestACopySendsItsSpansBeforeItExits(t *testing.T) {
 	t.Parallel()
 	var spans atomic.Int64

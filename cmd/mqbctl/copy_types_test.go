@@ -101,6 +101,7 @@ func TestALateTextKeepsTheSpellingOfEarlierCells(t *testing.T) {
 	wantAsCSV(t, dir+"/resumed.avro", contentOf(in))
 }
 
+//tier:all
 func TestALateTextIsRefusedIfSpellingsAreLost(t *testing.T) {
 	t.Parallel()
 

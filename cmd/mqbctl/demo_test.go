@@ -24,6 +24,7 @@ func isEmptyDir(dir string) bool {
 	return err == nil && len(entries) == 0
 }
 
+//tier:all
 func TestDemoSurvivesAKillAndAFreeze(t *testing.T) {
 	t.Parallel()
 	cmd, dir := demoProcess(t)
@@ -54,6 +55,8 @@ func TestDemoSurvivesAKillAndAFreeze(t *testing.T) {
 }
 
 // The directory is removed only after the last node has ended.
+//
+//tier:all
 func TestKilledDemoLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	cmd, dir := demoProcess(t)

@@ -48,6 +48,7 @@ func (r *mendedRoute) awaitRow(table string, n int) {
 	})
 }
 
+//tier:all
 func TestRecordsThatTheInputAStepOrTheOutputRefusesAreSetAsideAndReplayed(t *testing.T) {
 	t.Setenv("EDITOR", `sed -i -e 's/"lots.*"/4/' -e 's/"many"/5/' -e 's/^2,.*/{"n":2}/'`)
 	r := newMendedRoute(t, "n\n1\n2,private\x1b[2J\n3\nlots\nmany\n6\n7\n8\n")
@@ -91,6 +92,8 @@ func TestRecordsThatTheInputAStepOrTheOutputRefusesAreSetAsideAndReplayed(t *tes
 }
 
 // The step gives the record another payload in each run.
+//
+//tier:all
 func TestARecordIsSetAsideOnlyForTheOutputThatRefusesIt(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, numbered(1, 4))
@@ -113,6 +116,8 @@ func TestARecordIsSetAsideOnlyForTheOutputThatRefusesIt(t *testing.T) {
 }
 
 // The second record blocks before the position has passed the first.
+//
+//tier:all
 func TestARecordStaysAsideWhenItsStepIsRemoved(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, numbered(1, 4))
@@ -131,6 +136,7 @@ func TestARecordStaysAsideWhenItsStepIsRemoved(t *testing.T) {
 	r.wantRows("a", "1,2,3")
 }
 
+//tier:all
 func TestARecordThatCannotBeKeptWholeIsNotSetAside(t *testing.T) {
 	t.Parallel()
 	const refuses = `{transform: {expression: "{n: upper(n)}"}}`

@@ -23,6 +23,7 @@ func oldLetter(n int, route, entry string) string {
 	return fmt.Sprintf(`{"message_id":"u/s/in/%d","payload":{"n":%[1]d},"metadata":{"mqb.dlq.error":"no","mqb.dlq.route":%q,"mqb.dlq.entry":%q}}`+"\n", n, route, entry)
 }
 
+//tier:all
 func TestASharedTableKeepsTheLetterOfEachOutput(t *testing.T) {
 	t.Parallel()
 	own := ", middlewares: [" + dlqTo(letterTable) + "]"
@@ -44,6 +45,7 @@ func TestASharedTableKeepsTheLetterOfEachOutput(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestASharedTableKeepsTheLetterOfEachSwitch(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, `{"n":"one"}`+"\n")
@@ -57,6 +59,8 @@ func TestASharedTableKeepsTheLetterOfEachSwitch(t *testing.T) {
 }
 
 // An id with more than the name of the output's record could change between two attempts to write the letter.
+//
+//tier:all
 func TestTheLetterOfAnOutputIsNamedByItsRecord(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, numbered(0, 2))
@@ -70,6 +74,7 @@ func TestTheLetterOfAnOutputIsNamedByItsRecord(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestDeduplicationNeverTakesALetterForADuplicate(t *testing.T) {
 	t.Parallel()
 	for name, store := range map[string]string{"own store": "sqlite://DIR/keys.db", "output": "output"} {
@@ -90,6 +95,7 @@ func TestDeduplicationNeverTakesALetterForADuplicate(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestANodeAndMqbctlAppendToOneFileOfReplays(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, "")
@@ -105,6 +111,7 @@ func TestANodeAndMqbctlAppendToOneFileOfReplays(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestANodeReadsNoLettersOutsideItsFileRoots(t *testing.T) {
 	t.Parallel()
 	r, outside := newMendedRoute(t, ""), newMendedRoute(t, "")
@@ -124,6 +131,7 @@ func TestANodeReadsNoLettersOutsideItsFileRoots(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAReplayOfSeveralRoundsWritesEachLetterOnce(t *testing.T) {
 	t.Parallel()
 	const letters = actors.RoundLetters + 8
@@ -144,6 +152,7 @@ func TestAReplayOfSeveralRoundsWritesEachLetterOnce(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAnUnreadChangeIsNotReplayedAsARow(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, "")
@@ -157,6 +166,7 @@ func TestAnUnreadChangeIsNotReplayedAsARow(t *testing.T) {
 	r.wantRows("a", "")
 }
 
+//tier:all
 func TestADLQThatHidesPayloadsGetsNoOldValues(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, `{"op":"u","before":{"n":1,"card":"4111"},"after":{"n":1,"card":"4222"},"source":{"connector":"postgresql","table":"a"}}`+"\n")
@@ -170,6 +180,7 @@ func TestADLQThatHidesPayloadsGetsNoOldValues(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestTheLettersOfTwoCopiesDoNotGoToOneDestinationByAccident(t *testing.T) {
 	t.Parallel()
 	r := newMendedRoute(t, "")
@@ -186,6 +197,7 @@ func TestTheLettersOfTwoCopiesDoNotGoToOneDestinationByAccident(t *testing.T) {
 	r.wantRows("a", "1,2,3")
 }
 
+//tier:all
 func TestEditsAreNeitherChangedNorLostSilently(t *testing.T) {
 	r := newMendedRoute(t, "")
 	t.Setenv("TMPDIR", r.dir)

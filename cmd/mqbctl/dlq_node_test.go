@@ -87,6 +87,7 @@ func TestRolesAndTheAuditLogApplyToDeadLetters(t *testing.T) {
 	eventually(t, "the audit log has the purge", func() bool { return strings.Contains(r.read("log"), `dlq/purge" status=200 letters=1`) })
 }
 
+//tier:all
 func TestLettersThatARouteWritesDuringReplaysAndPurgesAreKept(t *testing.T) {
 	t.Parallel()
 	const records = 600

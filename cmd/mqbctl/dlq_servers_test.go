@@ -28,6 +28,7 @@ func TestAutoCreateTableCreatesTheDLQBesideItsOutputButNotInValidate(t *testing.
 	r.wantLetters(`output {"n":"x"}`)
 }
 
+//tier:soak
 func TestAReplayToKafkaKeepsKeyAndHeaders(t *testing.T) {
 	t.Parallel()
 	broker, r := harness.Kafka(t), newMendedRoute(t, "")

@@ -123,6 +123,7 @@ func dlqTo(endpoint string) string { return "{dlq: {endpoint: {" + endpoint + "}
 
 const letterFile = "file: {path: DIR/dead.jsonl, format: json}"
 
+//tier:soak kafka
 func TestEachKindOfDLQListsEditsReplaysAndPurges(t *testing.T) {
 	harness.LocalCases(t, "file|sqlite")
 	t.Setenv("EDITOR", `sed -i 's/"n":4/"n":40/'`)

@@ -79,6 +79,7 @@ func oneRecord(t *testing.T) string {
 	return fmt.Sprintf("file: {path: %q, format: raw}", writeFile(t, "in.jsonl", `{"id":1}`+"\n"))
 }
 
+//tier:soak
 func TestDoctorFindsKafkaPositionsWithOneReplica(t *testing.T) {
 	t.Parallel()
 	n, first := startWorkingNode(t), harness.StartKafka(t, harness.KafkaOptions{})
@@ -121,6 +122,7 @@ func sqlRoutes(t *testing.T, url string) map[string]string {
 	}
 }
 
+//tier:soak
 func TestDoctorFindsUnloggedTablesOfMqb(t *testing.T) {
 	t.Parallel()
 	n, server := startWorkingNode(t), harness.Postgres(t)
@@ -153,6 +155,7 @@ func TestDoctorFindsUnloggedTablesOfMqb(t *testing.T) {
 	wantOutput(t, n.run("delete", "copy", "--purge"), 0)
 }
 
+//tier:soak
 func TestDoctorFindsMySQLTablesWithoutTransactions(t *testing.T) {
 	t.Parallel()
 	n, server, source := startWorkingNode(t), harness.StartMariaDB(t), harness.Postgres(t).NewDatabase(t)
@@ -211,6 +214,7 @@ func TestDoctorFindsARedisThatForgetsKeys(t *testing.T) {
 	n.wantWeak()
 }
 
+//tier:soak
 func TestASlotSurvivesAFailoverIfTheServerWaitsForItsStandbys(t *testing.T) {
 	t.Parallel()
 	n, server := startWorkingNode(t), harness.PostgresVersion(t, 18)

@@ -15,6 +15,8 @@ import (
 
 // Regression: mqbctl retried for half a minute without a message. It now warns once, even
 // if logging is off.
+//
+//tier:all
 func TestAWaitForASystemOutOfReachIsNotSilent(t *testing.T) {
 	t.Parallel()
 	var told strings.Builder

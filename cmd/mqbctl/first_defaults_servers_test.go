@@ -23,6 +23,7 @@ func TestFirstDefaultsOfAPostgresOutput(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestFirstDefaultsOfAMongoOutput(t *testing.T) {
 	const id = "00000000-0000-4000-8000-000000000001"
 	url, server := harness.Postgres(t).NewDatabase(t), harness.Mongo(t)

@@ -25,6 +25,7 @@ func TestFirstRoundingInPostgres(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestFirstRoundingFindsItsKeysInMySQL(t *testing.T) {
 	const key = `"fine":"2026-03-01T10:00:01.123456789Z","coarse":"2026-03-01 10:00:01.7","day":"2026-03-02T01:59:59.7+02:00","clock":"10:00:01.7"`
 
@@ -46,6 +47,7 @@ func TestFirstRoundingFindsItsKeysInMySQL(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestFirstRoundingInClickHouse(t *testing.T) {
 	server := harness.ClickHouse(t)
 	table := server.NewTable(t, "(at DateTime64(3, 'UTC'), price Decimal(10, 2), n Int32, day Date) ENGINE = Memory")

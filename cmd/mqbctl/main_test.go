@@ -275,6 +275,7 @@ func TestResetAsksAndReports(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestWatchPrintsChangesUntilInterrupted(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
@@ -330,6 +331,7 @@ func TestDrainWaitsUntilTheNodeIsEmpty(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestDrainGivesUpAfterItsTimeout(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

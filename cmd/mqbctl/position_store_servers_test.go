@@ -9,6 +9,7 @@ import (
 	"testing"
 )
 
+//tier:soak
 func TestMoveToATimeWarnsOfWrittenFiles(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)
@@ -33,6 +34,7 @@ func TestMoveToATimeWarnsOfWrittenFiles(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestKafkaWithoutAGroupSaysThatItSkipsRecords(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)
@@ -51,6 +53,7 @@ func TestKafkaWithoutAGroupSaysThatItSkipsRecords(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestEarliestSaysThatItHasNoEffectOnANewKafkaRoute(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)

@@ -53,6 +53,7 @@ func TestPreviewOfObjects(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPreviewOfClickHouse(t *testing.T) {
 	t.Parallel()
 	server := harness.ClickHouse(t)
@@ -68,6 +69,7 @@ func TestPreviewOfClickHouse(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPreviewOfMongoDB(t *testing.T) {
 	t.Parallel()
 	server := harness.Mongo(t)

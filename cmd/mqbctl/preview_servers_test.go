@@ -29,6 +29,7 @@ func previewThenRun(t *testing.T, input string, n int, check func()) {
 	}
 }
 
+//tier:soak
 func TestPreviewOfKafkaCommitsNoOffsets(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)

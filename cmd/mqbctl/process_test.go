@@ -27,6 +27,18 @@ func ctlProcess(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// holdable ends the input of a copy for heldProcess. The rate is a variable, since another URI would be another copy.
+const holdable = "|limiter?messages_per_second=${TEST_RATE:-1000000000}"
+
+// heldProcess returns a copy that reads at most 6,000 records before the deadline of its process. So a longer input never ends.
+func heldProcess(t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
+	cmd := ctlProcess(t, append(args, "--batch-size", "2")...)
+	cmd.Env = append(cmd.Env, "TEST_RATE=100")
+
+	return cmd
+}
+
 // eventually waits until ok returns true, for at most half a minute.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
@@ -108,6 +120,8 @@ func TestAnInterruptEndsACopyThatFollowsWithZero(t *testing.T) {
 
 // A copy that was killed at any time continues with --resume. The output has each line
 // once.
+//
+//tier:all
 func TestCopyKilledAndResumedWritesEachLineOnce(t *testing.T) {
 	t.Parallel()
 	const n = 20_000
@@ -134,7 +148,7 @@ func TestCopyKilledAndResumedWritesEachLineOnce(t *testing.T) {
 func killAndResume(t *testing.T, dir, in string, n int) {
 	t.Helper()
 	out := filepath.Join(dir, "out.jsonl")
-	args := []string{"copy", in + "|limiter?messages_per_second=8000", out, "--batch-size", "100", "--data-dir", filepath.Join(dir, "state"), "--resume"}
+	args := []string{"copy", in + holdable, out, "--data-dir", filepath.Join(dir, "state"), "--resume"}
 	size := func() int64 {
 		info, err := os.Stat(out)
 		if err != nil {
@@ -144,13 +158,13 @@ func killAndResume(t *testing.T, dir, in string, n int) {
 		return info.Size()
 	}
 	for range 2 {
-		cmd := ctlProcess(t, args...)
+		cmd := heldProcess(t, args...)
 		before := size()
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
 
-		eventually(t, "a few lines", func() bool { return size() > before+60_000 })
+		eventually(t, "a few lines", func() bool { return size() > before+1000 })
 		if err := cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
@@ -158,6 +172,11 @@ func killAndResume(t *testing.T, dir, in string, n int) {
 		var exit *exec.ExitError
 		if err := cmd.Wait(); !errors.As(err, &exit) {
 			t.Fatalf("killed: %v", err)
+		}
+
+		// The next start is far into the input, after its first buffers.
+		if r := mqbctl(t, "", append(args, "--limit", "3000")...); r.code != 0 {
+			t.Fatalf("%+v", r)
 		}
 	}
 
@@ -185,8 +204,8 @@ func killAndResume(t *testing.T, dir, in string, n int) {
 // cutShort interrupts a copy after a few lines, and returns its messages.
 func cutShort(t *testing.T, dir, in, out string, more ...string) (run.Summary, string) {
 	t.Helper()
-	args := append([]string{"copy", in + "|limiter?messages_per_second=8000", out, "--batch-size", "100", "--data-dir", filepath.Join(dir, "state"), "-o", "json"}, more...)
-	cmd := ctlProcess(t, args...)
+	args := append([]string{"copy", in + holdable, out, "--data-dir", filepath.Join(dir, "state"), "-o", "json"}, more...)
+	cmd := heldProcess(t, args...)
 	var printed, errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &printed, &errOut
 	before := len(wholeFile(t, out))
@@ -194,7 +213,7 @@ func cutShort(t *testing.T, dir, in, out string, more ...string) (run.Summary, s
 		t.Fatal(err)
 	}
 
-	eventually(t, "a few lines", func() bool { return len(wholeFile(t, out)) > before+20_000 })
+	eventually(t, "a few lines", func() bool { return len(wholeFile(t, out)) > before+500 })
 	if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
@@ -227,7 +246,7 @@ func wholeFile(t *testing.T, name string) []byte {
 func TestTheCountsOfAnInterruptedCopyAreThoseOfItsEnd(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	in, out := csvFile(t, dir, 100_000), filepath.Join(dir, "out.jsonl")
+	in, out := csvFile(t, dir, 10_000), filepath.Join(dir, "out.jsonl")
 	s, said := cutShort(t, dir, in, out)
 	if n := bytes.Count(wholeFile(t, out), []byte("\n")); int64(n) != s.Records || s.Read != s.Records+s.Counters.Returned || s.Partitions != 1 {
 		t.Errorf("%d lines: %+v", n, s)

@@ -82,6 +82,7 @@ func TestWriteBackDeletesNoRowOfItsSource(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestWriteBackIntoMongoDBKeepsItsDocuments(t *testing.T) {
 	t.Parallel()
 	server := harness.SecuredMongo(t)
@@ -126,6 +127,7 @@ func TestFilterDeletesNothingUntilItsOutputIsChecked(t *testing.T) {
 	c.wantRows("t", "(1,A,a)")
 }
 
+//tier:soak
 func TestMirrorsOfOneClusterShareATable(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ mode, columns, want, said string }{
@@ -148,6 +150,7 @@ func TestMirrorsOfOneClusterShareATable(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestChangedKeysPassATopicWithPartitions(t *testing.T) {
 	t.Parallel()
 	broker := harness.Kafka(t)

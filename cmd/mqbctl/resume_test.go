@@ -13,13 +13,15 @@ import (
 
 // Regression: a copy without --resume deleted the position of the interrupted copy. The
 // output file then refused it, and nothing could be resumed.
+//
+//tier:all
 func TestACopyWithoutResumeKeepsThePositionOfOneThatWasCutShort(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	const n = 40_000 // at the limiter's pace it runs for seconds when it is cut short
+	const n = 10_000
 	in, out := csvFile(t, dir, n), filepath.Join(dir, "out.jsonl")
 	cutShort(t, dir, in, out)
-	args := []string{"copy", in + "|limiter?messages_per_second=8000", out, "--data-dir", filepath.Join(dir, "state")}
+	args := []string{"copy", in + holdable, out, "--data-dir", filepath.Join(dir, "state")}
 	for range 2 {
 		r := mqbctl(t, "", args...)
 		if r.code != 5 || !strings.Contains(r.err, "continue it with --resume") || !strings.Contains(r.err, "--no-resume") {

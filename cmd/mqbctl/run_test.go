@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 )
@@ -159,6 +158,8 @@ func TestRunUsage(t *testing.T) {
 
 // The message shows the error of the system, not a timeout. --connect-timeout takes
 // precedence over give_up_after.
+//
+//tier:all
 func TestRunNamesTheRealCauseOfAStartThatFails(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -167,15 +168,10 @@ func TestRunNamesTheRealCauseOfAStartThatFails(t *testing.T) {
 		fmt.Sprintf("input: {file: {path: %q, format: csv}}\noutput: {sqlx: {url: \"postgres://u@%s/d\", table: t}}\n", in, port): "route r: output: not reachable within 3s",
 		fmt.Sprintf("input: {kafka: {url: %q, topic: t}}\n", port):                                                                "route r: input: not reachable within 3s",
 	} {
-		dir, file := t.TempDir(), writeFile(t, "r.yaml", text)
-		started := time.Now()
+		dir, file := t.TempDir(), writeFile(t, "r.yaml", text+"give_up_after: 1h\n")
 		_, r := runFile(t, file, dir, "--connect-timeout", "3s")
 		if r.code != 4 || !strings.Contains(r.err, want) || !strings.Contains(r.err, "connection refused") || strings.Contains(r.err, "deadline") || strings.Contains(r.err, "mqbctl nodes") {
 			t.Errorf("%+v", r)
-		}
-
-		if took := time.Since(started); took > 25*time.Second {
-			t.Errorf("took %v", took)
 		}
 	}
 }

@@ -108,6 +108,7 @@ func TestPostgresRoutesDoNotCaptureTheirOwnWrites(t *testing.T) {
 	validateLoop(t, loopUnchecked, input, same)
 }
 
+//tier:soak
 func TestAPromotedCloneDoesNotGetItsOwnWrites(t *testing.T) {
 	t.Parallel()
 	primary := harness.StartPostgres(t)
@@ -117,9 +118,10 @@ func TestAPromotedCloneDoesNotGetItsOwnWrites(t *testing.T) {
 	runLoop(t, loopAbsent, fmt.Sprintf("postgres_cdc: {url: %q, publication: p}", clone), tableOutput(primary.URL("postgres"), "t"))
 }
 
+//tier:soak mysql
 func TestMySQLRoutesDoNotCaptureTheirOwnWrites(t *testing.T) {
 	t.Parallel()
-	for _, server := range []*harness.MySQLAccess{&harness.MariaDB(t).MySQLAccess, &harness.MySQL(t).MySQLAccess} {
+	check := func(t *testing.T, server *harness.MySQLAccess) {
 		database := server.NewDatabase(t)
 		harness.MariaDBExec(t, server.Connect(t, database), "CREATE TABLE t (id int PRIMARY KEY)")
 		reader, writer := server.UserURL(t, database, harness.MySQLChangeReader), server.UserURL(t, database, harness.MySQLWriter)
@@ -135,8 +137,12 @@ func TestMySQLRoutesDoNotCaptureTheirOwnWrites(t *testing.T) {
 		validateLoop(t, loopAbsent, input(""), tableOutput(server.URL(server.NewDatabase(t)), "t"+created))
 		validateLoop(t, loopAbsent, input(", consume: snapshot"), tableOutput(writer, "t, key: id"))
 	}
+
+	t.Run("mariadb", func(t *testing.T) { check(t, &harness.MariaDB(t).MySQLAccess) })
+	t.Run("mysql", func(t *testing.T) { check(t, &harness.MySQL(t).MySQLAccess) })
 }
 
+//tier:soak
 func TestMongoRoutesDoNotCaptureTheirOwnWrites(t *testing.T) {
 	t.Parallel()
 	server := harness.SecuredMongo(t)

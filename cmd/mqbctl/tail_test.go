@@ -7,6 +7,8 @@ import (
 )
 
 // Hazard: each run begins at the end again, and misses the records that arrived between two runs.
+//
+//tier:all
 func TestOnlyTheFirstRunBeginsAtTheEndOfAFile(t *testing.T) {
 	outputs := map[string]string{"file": toFile("a"), "fanout": pair(""), "parts": "file: {path: DIR/a, format: raw, name_by: source_position}"}
 	for name, output := range outputs {

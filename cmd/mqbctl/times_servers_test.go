@@ -39,6 +39,7 @@ func topicOfDays(t *testing.T) (broker *harness.KafkaBroker, topic string) {
 	return broker, topic
 }
 
+//tier:soak
 func TestCopyOfKafkaByTime(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)
@@ -58,6 +59,7 @@ func TestCopyOfKafkaByTime(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestRouteStartsAtATime(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)
@@ -221,6 +223,7 @@ func formatAll(format string, numbers []int) string {
 	return sortedLines(text.String())
 }
 
+//tier:soak
 func TestCopyOfMongoDBChangesByTime(t *testing.T) {
 	t.Parallel()
 	server := harness.Mongo(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestValidateWarnsOfSeveralPartitionsForOneFile(t *testing.T) {
 	t.Parallel()
 	broker, topic := topicOfDays(t)
