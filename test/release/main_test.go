@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package release tests that what was released keeps working. Each directory in testdata has
 // what record.sh recorded of one release.
 //

@@ -17,6 +17,8 @@ import (
 )
 
 // Hazard: after an upgrade, a route from the manual stops at ordinary data, or writes other values.
+//
+//tier:soak .*/(README|deploy|docs|examples)\..*
 func TestRoutesWithServersWriteWhatTheReleaseWrote(t *testing.T) {
 	t.Parallel()
 	testResults(t, adapters{

@@ -1,3 +1,5 @@
+//go:build servers
+
 package release
 
 // Each sync with rules has one table, whose name says what the rules do.

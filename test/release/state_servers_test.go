@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -34,12 +35,15 @@ import (
 )
 
 // Hazard: after an upgrade, a route or a sync stops at its old state in a server, or writes other bytes or ids.
+//
+//tier:soak .*/log-mysql-to-(clickhouse|sqlite)|masks-mysql
+//tier:soak 93ac0d1/log-(mongodb-to-mongodb|mysql-to-mysql)
 func TestStateInServersContinuesToTheEnd(t *testing.T) {
 	t.Parallel()
 	lockStateRoot(t)
 	addresses, kinds := newForwarder(t), serverKinds{}
 	for name, open := range map[string]func(t *testing.T, scenario string, addresses *forwarder) server{
-		"POSTGRES": openPostgres, "MYSQL": openMySQL, "MONGODB": openMongo, "REDIS": openRedis, "S3": openS3, "KAFKA": openKafka, "ETCD": openEtcd,
+		"POSTGRES": openPostgres, "MYSQL": openMySQL, "MONGODB": openMongo, "REDIS": openRedis, "S3": openS3, "KAFKA": kafkaOpener(t), "ETCD": openEtcd,
 		"CLICKHOUSE": openClickHouse, "WAL": openWAL, "BINLOG": openBinlog, "OPLOG": openOplog,
 	} {
 		kinds[name] = func(t *testing.T, scenario string) server { return open(t, scenario, addresses) }
@@ -327,16 +331,33 @@ func (s s3Server) results(t *testing.T) fixture {
 	return parts
 }
 
-// kafkaServer serves one scenario, because a broker has one topic for all positions.
+// kafkaServer serves one scenario at a time, because a broker has one topic for all positions.
 type kafkaServer struct {
 	fixedURL
 	broker *harness.KafkaBroker
 }
 
-func openKafka(t *testing.T, _ string, addresses *forwarder) server {
-	broker := harness.StartKafka(t, harness.KafkaOptions{})
-	broker.CreateTopic(t, "orders", 1)
-	return kafkaServer{forwardURL(t, addresses, 17006, broker.Addr), broker}
+// kafkaOpener starts one broker for all releases, which take turns.
+func kafkaOpener(parent *testing.T) func(*testing.T, string, *forwarder) server {
+	start := sync.OnceValue(func() *harness.KafkaBroker { return harness.StartKafka(parent, harness.KafkaOptions{}) })
+
+	return func(t *testing.T, _ string, addresses *forwarder) server {
+		broker := start()
+		_, err := broker.Admin(t).DeleteTopics(t.Context(), "orders", kafkastore.Topic)
+		must(t, err)
+
+		harness.Eventually(t, deadline, func() error {
+			topics, err := broker.Admin(t).ListTopics(t.Context())
+			if topics.Has("orders") || topics.Has(kafkastore.Topic) {
+				return errors.New("the topics of the previous release still exist")
+			}
+
+			return err
+		})
+		broker.CreateTopic(t, "orders", 1)
+
+		return kafkaServer{forwardURL(t, addresses, 17006, broker.Addr), broker}
+	}
 }
 
 func (s kafkaServer) clusterID(t *testing.T) string {

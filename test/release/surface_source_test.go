@@ -1,8 +1,11 @@
+//go:build servers
+
 package release
 
 import (
 	"cmp"
 	"go/ast"
+	"go/build"
 	"go/constant"
 	"go/importer"
 	"go/parser"
@@ -55,15 +58,18 @@ func (s surface) addSource(t *testing.T) {
 	fset := token.NewFileSet()
 	config := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) { return os.Open(exportFiles[path]) })}
 	for _, dir := range dirs {
+		pkg, err := build.ImportDir(filepath.Join(moduleRoot, dir), 0)
+		must(t, err)
+
 		var files []*ast.File
-		for name := range strings.FieldsSeq(runGo(t, moduleRoot, "list", "-f", `{{join .GoFiles " "}}`, dir)) {
+		for _, name := range pkg.GoFiles {
 			file, err := parser.ParseFile(fset, filepath.Join(moduleRoot, dir, name), nil, 0)
 			must(t, err)
 			files = append(files, file)
 		}
 
 		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}}
-		_, err := config.Check(dir, fset, files, info)
+		_, err = config.Check(dir, fset, files, info)
 		must(t, err)
 
 		owner, _, _ := strings.Cut(dir, "/internal/")
