@@ -72,6 +72,8 @@ func misbehave(t *testing.T, address, path string, window uint32, data []byte) s
 
 // Hazard: clients that don't accept their answers, or never complete a large message, keep the memory of
 // all others.
+//
+//tier:all
 func TestClientsThatStopInTheMiddleAreCutOff(t *testing.T) {
 	t.Parallel()
 	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))

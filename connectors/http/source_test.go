@@ -429,6 +429,8 @@ func attackListener(address string, clients int) {
 }
 
 // Hazard: clients that send slowly, vanish or never end a body take all memory, or keep others out.
+//
+//tier:all
 func TestTenThousandSlowClientsHarmNobody(t *testing.T) {
 	const clients = 10_000
 	l := newListener(t, fmt.Sprint(", request_timeout_ms: 3600000, max_connections: ", clients-100))

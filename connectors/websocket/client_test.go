@@ -62,6 +62,8 @@ func TestAClientSurvivesABusyRoute(t *testing.T) {
 }
 
 // Hazard: the timeout for one message is applied to a whole batch, which is then resent forever.
+//
+//tier:all
 func TestASlowServerGetsAWholeBatch(t *testing.T) {
 	const messages, size = 40, 1 << 20
 	received := make(chan int, 1)

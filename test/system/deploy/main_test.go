@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package deploy tests a release and the files in /deploy. The image, the compose files and the
 // pods of the chart run in a container engine, and the .deb runs under a systemd of its own. The
 // module schema checks the files against the schemas of compose and Kubernetes.

@@ -1,3 +1,5 @@
+//go:build servers
+
 package differential
 
 import (
@@ -24,6 +26,8 @@ var withPostgresCells = strings.NewReplacer(",null,", ",,", "\tnull\t", "\t\t", 
 
 // testdata/dialect.py recorded the results of these routes with mq-bridge 1.2.0. Where mqb
 // differs on purpose (docs/reference/comparison.md), a key asks for what mq-bridge does.
+//
+//tier:soak
 func TestRoutesDoWhatTheyDoInMQBridge(t *testing.T) {
 	t.Parallel()
 	var cases []struct {

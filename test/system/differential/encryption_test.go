@@ -23,6 +23,7 @@ func runMQBridge(t *testing.T, input, output string) {
 	runTool(t, python, "-c", "import sys, mq_bridge; mq_bridge.Route.from_file(sys.argv[1], 'job').run()", spec+".yaml")
 }
 
+//tier:soak
 func TestEncryptedFilesAreThoseOfMQBridge(t *testing.T) {
 	var lines []byte
 	for i := range recordCount() {

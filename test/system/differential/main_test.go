@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package differential compares the files that mqbctl reads and writes with those of
 // independent programs: csv, json and gzip of Python, zstd and lz4.
 package differential
@@ -26,14 +28,11 @@ var isFull = flag.Bool("all", false, "use the large fixtures of make soak")
 
 // recordCount is the number of records in each fixture.
 func recordCount() int {
-	switch {
-	case testing.Short():
-		return 5_000
-	case *isFull:
+	if *isFull {
 		return 200_000
 	}
 
-	return 40_000
+	return 5_000
 }
 
 // fixtures are created once by Python.

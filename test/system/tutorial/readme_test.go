@@ -1,3 +1,5 @@
+//go:build servers
+
 package tutorial
 
 import (
@@ -23,6 +25,7 @@ func readmeCommands(t *testing.T) (commands []string) {
 	return commands
 }
 
+//tier:soak
 func TestTheFirstCommandOfTheReadmeBuildsAndRunsTheDemo(t *testing.T) {
 	commands := readmeCommands(t)
 	if !strings.Contains(readPage(t, ".ci/run"), "exec "+commands[1]+" test-all\n") {

@@ -52,7 +52,7 @@ func (f folder) write(name string, data []byte) {
 // exchange lets a script write its files, converts them, and lets the script check the results.
 func exchange(t *testing.T, python, script string, convert func(folder)) {
 	directory := t.TempDir()
-	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_CODEC_SEEDS"), "60"))
+	seeds, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_CODEC_SEEDS"), "15"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package files copies Parquet and Avro files with mqbctl, and checks them with other programs.
 package files
 

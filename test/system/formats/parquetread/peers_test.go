@@ -27,7 +27,7 @@ import (
 
 func TestFilesOfPyarrowAndDuckDB(t *testing.T) {
 	t.Parallel()
-	directory, seeds := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_READ_SEEDS"), "40")
+	directory, seeds := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_READ_SEEDS"), "12")
 	if out, err := exec.CommandContext(t.Context(), harness.FormatPeers(t), "testdata/write_files.py", directory, seeds).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

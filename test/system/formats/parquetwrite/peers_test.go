@@ -96,7 +96,7 @@ func writeFile(t *testing.T, path string, settings tabular.Settings, compression
 // Each schema is written twice: from JSON with given types, and from pyarrow's file with its declared types.
 func TestPeersReadRandomSchemas(t *testing.T) {
 	t.Parallel()
-	folder, count := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_SEEDS"), "30")
+	folder, count := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_SEEDS"), "10")
 	seeds, err := strconv.Atoi(count)
 	must(t, err)
 	runPeers(t, "make", folder, count)

@@ -16,6 +16,7 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
+//tier:soak
 func TestFilesOfPandasPolarsAndDuckDB(t *testing.T) {
 	runJudge(t, harness.FramePeers(t), "pandas", "polars", "duckdb")
 }

@@ -69,6 +69,7 @@ func (w *workplace) asAvro(subject, text string) []byte {
 	return must(plain.Encode(harness.SchemaPrefix(w.registry.Register(w.t, subject, schema)), []byte(gjson.Get(text, "payload").Raw), message.Row{}))
 }
 
+//tier:soak
 func TestDebeziumsEventsGiveTheSameRowsInAvroAsInJSON(t *testing.T) {
 	t.Parallel()
 	w := newWorkplace(t)

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package registry_test tests the steps schema_registry, avro and protobuf: alone, through real servers, and
 // against the serializers of Python's confluent-kafka.
 package registry_test

@@ -81,6 +81,8 @@ func (w *workplace) read(name string) string {
 }
 
 // MQB_REGISTRY_SCHEMAS and MQB_REGISTRY_SEED choose more and other schemas.
+//
+//tier:soak
 func TestConfluentKafkaAgreesInBothDirections(t *testing.T) {
 	t.Parallel()
 	schemas, seed := cmp.Or(os.Getenv("MQB_REGISTRY_SCHEMAS"), "8"), cmp.Or(os.Getenv("MQB_REGISTRY_SEED"), "1")
@@ -103,6 +105,7 @@ func TestConfluentKafkaAgreesInBothDirections(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestRowsKeepTheirTypesFromPostgresThroughAvroToPostgres(t *testing.T) {
 	t.Parallel()
 	w, database := newWorkplace(t), harness.Postgres(t).NewDatabase(t)
@@ -128,6 +131,7 @@ func TestRowsKeepTheirTypesFromPostgresThroughAvroToPostgres(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestARouteWaitsForTheRegistryAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	for name, args := range map[string][]string{"dlq": {"out.jsonl|retry?max_attempts=1", "--dlq", "bad.jsonl"}, "drop": {"out.jsonl", "--on-error", "drop"}} {
@@ -164,6 +168,7 @@ func TestARouteWaitsForTheRegistryAndLosesNothing(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestADeadLetterIsReplayedOnceItsSchemaExists(t *testing.T) {
 	t.Parallel()
 	w := newWorkplace(t)
@@ -178,6 +183,7 @@ func TestADeadLetterIsReplayedOnceItsSchemaExists(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestEncodedRecordsGetOneHint(t *testing.T) {
 	t.Parallel()
 	w := newWorkplace(t)
@@ -203,6 +209,7 @@ func TestEncodedRecordsGetOneHint(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAPreviewDecodesAndRegistersNothing(t *testing.T) {
 	t.Parallel()
 	w := newWorkplace(t)

@@ -29,6 +29,7 @@ func TestMessagesKeepTheBranchOfAnAvroUnion(t *testing.T) {
 	check(t, openStep(t, writingRoute, step), check(t, openStep(t, readingRoute, step), batchOf(refundedEvent), `{"id":7}`), refundedEvent)
 }
 
+//tier:soak
 func TestFilesKeepTheBranchOfAnAvroUnion(t *testing.T) {
 	w, marker := newWorkplace(t), "0123456789abcdef"
 	header := "Obj\x01\x02\x16avro.schema" + string(binary.AppendVarint(nil, int64(len(twinEvents)))) + twinEvents + "\x00" + marker
