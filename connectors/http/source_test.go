@@ -497,6 +497,8 @@ func TestFireAndForgetAnswersFirst(t *testing.T) {
 }
 
 // Hazard: a request that the next run took over times out, and its connection cancels all later requests.
+//
+//tier:all
 func TestAConnectionOutlivesTheTimeoutOfARequestThatChangedRuns(t *testing.T) {
 	t.Parallel()
 	l := newListener(t, ", request_timeout_ms: 2000")
@@ -526,6 +528,8 @@ func TestAConnectionOutlivesTheTimeoutOfARequestThatChangedRuns(t *testing.T) {
 	exchange("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n", "100 Continue")
 	l.serve(func(ctx context.Context, _, _ *message.Batch) error {
 		<-ctx.Done()
+		<-time.After(100 * time.Millisecond) // an output that is slow to give up
+
 		return ctx.Err()
 	})
 	exchange("x", "504 Gateway Timeout")
