@@ -77,6 +77,7 @@ func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestChartLetsTheDefaultLimitFollowMemory(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
@@ -97,6 +98,8 @@ func TestChartLetsTheDefaultLimitFollowMemory(t *testing.T) {
 }
 
 // mqbd and Kubernetes write sizes differently, and YAML reads some of them as numbers.
+//
+//tier:soak
 func TestChartRefusesMemoryAboveTheLimit(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
