@@ -154,7 +154,7 @@ soak-restores:
 # First copies from the oldest PostgreSQL, and of ten million rows beside migrations and a frozen target.
 soak-copy:
 	MQB_SYNC_POSTGRES=13 $(SOAK_TEST) -run TestPostgresCopy ./test/system/dbsync
-	MQB_COPY_BRANCHES=100 MQB_COPY_FREEZE=60 $(SOAK_TEST) -v -run TestACopyNeverHoldsUp ./test/system/dbsync/storm
+	MQB_COPY_BRANCHES=100 $(SOAK_TEST) -v -run '^$$' -bench LongestWait ./test/system/dbsync/storm
 
 # Parquet of pandas, polars and DuckDB without flags: 200 columns of a million rows, 1,000 columns, and texts of 100 kB.
 soak-wide:
@@ -172,7 +172,7 @@ soak-schemas:
 # sync switch there and back: under pgbench with ROWS accounts, with each kind of object between two versions, and killed at each step.
 ROWS ?= 1000000
 soak-switch:
-	MQB_SWITCH_ROWS=$(ROWS) $(SOAK_TEST) -v -run TestASwitchPauses ./test/system/dbsync/storm
+	MQB_SWITCH_ROWS=$(ROWS) $(SOAK_TEST) -v -run TestASwitchPauses -bench PauseOfASwitch ./test/system/dbsync/storm
 	$(SOAK_TEST) -run 'TestSwitch(KeepsEachKind|Survives)' ./test/system/dbsync
 
 # Syncs with filters and masks in 200 histories and two storms. No masked value may be in a target or a log.

@@ -8,6 +8,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
+//tier:all
 func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 	t.Parallel()
 	const source, target = `sync: {url: "postgres://h/a"}`, `sync: {url: "postgres://h/b"}`
@@ -42,6 +43,7 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestTheGuaranteeDependsOnTheTarget(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Guarantee{"mysql://h/b": route.ExactlyOnce, "sqlite:///b.db": route.ExactlyOnce, "clickhouse://h/b": route.EffectivelyOnce} {

@@ -128,6 +128,8 @@ func (s scannedSession) Scan(ctx context.Context, table, from *db.Table, keys []
 }
 
 // make soak-audit sets the variables.
+//
+//tier:soak
 func TestTheAuditUnderLoadFindsOnlyTheChangedRow(t *testing.T) {
 	t.Parallel()
 	rows, rowsErr := strconv.Atoi(cmp.Or(os.Getenv("MQB_AUDIT_ROWS"), "5000"))
@@ -154,12 +156,11 @@ func TestTheAuditUnderLoadFindsOnlyTheChangedRow(t *testing.T) {
 		UPDATE tellers SET balance = balance + 1 WHERE id = (SELECT (random() * 9)::int); UPDATE branches SET balance = balance + 1;
 		INSERT INTO history VALUES (1, clock_timestamp()); INSERT INTO jobs DEFAULT VALUES; DELETE FROM jobs WHERE id = (SELECT min(id) FROM jobs)`, rows)
 	if load == 0 {
-		transaction += "; SELECT pg_sleep(0.01)"
+		p.keepWriting(10*time.Millisecond, transaction)
 	} else {
-		transaction += "; SET synchronous_commit = off"
+		p.keepWriting(0, transaction+"; SET synchronous_commit = off")
 	}
 
-	p.keepWriting(transaction)
 	began, audits := time.Now(), 0
 	for ; audits < 2 || time.Since(began) < load; audits++ {
 		isEqual := equalFromNow()
@@ -185,6 +186,7 @@ func TestTheAuditUnderLoadFindsOnlyTheChangedRow(t *testing.T) {
 	}
 }
 
+//tier:soak .*(MySQL|ClickHouse|MongoDB)
 func TestTheAuditKeepsADifferenceUntilItsRepair(t *testing.T) {
 	t.Parallel()
 	check := func(p *verifiedPair) {
@@ -234,6 +236,7 @@ func TestTheAuditKeepsADifferenceUntilItsRepair(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestTheAuditResumesWithTheNextOwnerAndEndsWithTheSync(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)")
@@ -291,6 +294,8 @@ func TestTheAuditOfAnEarlierTermStoresNothing(t *testing.T) {
 }
 
 // The table is larger than the buffers of a connection, so the server holds its lock while the scan hangs.
+//
+//tier:soak
 func TestTheAuditGivesWayToMigrations(t *testing.T) {
 	t.Parallel()
 	for _, systems := range []string{withinPostgres, "PostgreSQL to MySQL"} {
@@ -327,6 +332,7 @@ func TestTheAuditGivesWayToMigrations(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestTheAuditReportsAMissingTableAndUnloggedChanges(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE lost (id int PRIMARY KEY); CREATE TABLE partial (n int); INSERT INTO partial VALUES (1), (2)")
@@ -340,6 +346,7 @@ func TestTheAuditReportsAMissingTableAndUnloggedChanges(t *testing.T) {
 	p.awaitAudit("lost", differsBy("the target has no such table"))
 }
 
+//tier:soak
 func TestTheAuditWaitsForASyncThatFallsBehind(t *testing.T) {
 	t.Parallel()
 	for _, change := range []string{"UPDATE b SET n = 2", "ALTER TABLE b ALTER n TYPE int USING 2"} {

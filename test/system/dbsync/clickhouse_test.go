@@ -62,6 +62,7 @@ func (p *clickHousePair) wantRows(table, columns, want string) {
 // toasted is stored outside its row, so the log leaves it out of updates that don't change it.
 const toasted = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 400) n)"
 
+//tier:soak
 func TestClickHouseFollowsChangesAndAlterations(t *testing.T) {
 	p := postgresToClickHouse(t, `CREATE TABLE docs (id int PRIMARY KEY, note text, gone int NOT NULL, body text);
 		INSERT INTO docs SELECT n, 'first', n, `+toasted+` FROM generate_series(1, 4) n`)
@@ -90,6 +91,7 @@ func TestClickHouseFollowsChangesAndAlterations(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestClickHouseGetsValuesExactlyOrNotAtAll(t *testing.T) {
 	const values = `'\x00ff27', E'it''s \\ "😀"', 'NaN', 1e-45, -12345678901234567890.10, '1900-01-01', '2024-03-31 02:30:00.000001', '1 mon -2 days',
 		'{"a": null}', 'null', '{{1,NULL},{2,3}}', 'ok', B'0101', '0b5e2a1c-0000-4000-8000-00000000000f', true`

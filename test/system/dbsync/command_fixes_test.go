@@ -15,6 +15,7 @@ func printedFixes(output string) []string {
 	return regexp.MustCompile(`(?m)^    .*;$`).FindAllString(output, -1)
 }
 
+//tier:soak
 func TestTheCommandsNameAPartialPostgresTableUntilItIsFixed(t *testing.T) {
 	t.Parallel()
 	mqbctl := newCommand(t)

@@ -64,6 +64,7 @@ func TestPostgresExclusionsOutlastRenamesAndForgottenFlags(t *testing.T) {
 	p.catchUp("SELECT older FROM people")
 }
 
+//tier:soak
 func TestPostgresExclusionsHoldBackCopiesOfAColumn(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE users (id int PRIMARY KEY, password text, lowered text GENERATED ALWAYS AS (lower(password)) STORED);
@@ -100,6 +101,7 @@ func TestPostgresExclusionsApplyToTheBacklog(t *testing.T) {
 	p.wantNoSecret()
 }
 
+//tier:soak
 func TestMySQLExclusionsOutlastRenamesAndForgottenFlags(t *testing.T) {
 	t.Parallel()
 	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)
@@ -175,6 +177,7 @@ func TestMySQLExclusionsHoldBackNewGeneratedColumns(t *testing.T) {
 	p.wantNoSecret()
 }
 
+//tier:soak
 func TestMongoExclusionsOutlastRenamesAndForgottenFlags(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"insert": "users", "documents": [{"_id": 1, "login": {"password": "s3cr3t", "name": "kept"}}]}`)
@@ -195,6 +198,7 @@ func TestMongoExclusionsOutlastRenamesAndForgottenFlags(t *testing.T) {
 	p.catchUp("people")
 }
 
+//tier:soak
 func TestMongoLeavesOutNestedFields(t *testing.T) {
 	p := newMongoPair(t)
 	p.Selection.ExcludedColumns = []string{"users.login.password", "users.login.typo"}

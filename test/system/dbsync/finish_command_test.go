@@ -31,6 +31,7 @@ func TestFinishInvitesApplicationsOnlyIfTheSchemasAreEqual(t *testing.T) {
 	wantText(t, finish(0), invitation)
 }
 
+//tier:soak
 func TestTheTargetRemembersThatTheSchemasMustBeEqual(t *testing.T) {
 	t.Parallel()
 	mqbctl := newCommand(t)

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +33,8 @@ type pair struct {
 	systems.Config
 	t   *testing.T
 	log syncLog
+	// runs counts the calls of follow that have not ended.
+	runs atomic.Int32
 }
 
 // syncLog collects the messages of all runs.
@@ -104,8 +107,11 @@ func (p *pair) drain() {
 func (p *pair) follow() (stop func()) {
 	ctx, cancel := context.WithCancel(p.t.Context())
 	done := make(chan struct{})
+	p.runs.Add(1)
 	go func() {
 		defer close(done)
+		defer p.runs.Add(-1)
+
 		if err := p.run(ctx, replica.Job{}); ctx.Err() == nil {
 			p.t.Error("sync:", err)
 		}

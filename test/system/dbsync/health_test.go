@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak MongoDB_to_MongoDB
 func TestHealthSaysWhetherASyncRuns(t *testing.T) {
 	forSystems(t, func(t *testing.T, source, target string) {
 		a := newTwoWayDatabase(t, source)
@@ -38,6 +39,7 @@ func TestHealthSaysWhetherASyncRuns(t *testing.T) {
 	}, "PostgreSQL to PostgreSQL", "PostgreSQL to SQLite", "MariaDB to MariaDB", "MySQL to SQLite", "MongoDB to MongoDB")
 }
 
+//tier:soak
 func TestCommandsNameLostAndUnreadSlots(t *testing.T) {
 	t.Parallel()
 	mqbctl := newCommand(t)

@@ -15,6 +15,8 @@ func setCurrency(t *testing.T, url, locale string) {
 }
 
 // The server stores 1,500 yen like 15 dollars.
+//
+//tier:soak
 func TestMoneyKeepsItsAmountOrIsRefused(t *testing.T) {
 	t.Parallel()
 	harness.Install(t, "locales-all")

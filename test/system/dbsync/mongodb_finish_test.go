@@ -51,6 +51,7 @@ func (p *mongoPair) options(database *mongo.Database, name string) string {
 	return found[0].Options.String()
 }
 
+//tier:soak
 func TestMongoFinishUpdatesItsObjectsAndListsTheOthers(t *testing.T) {
 	p := newMongoPair(t)
 	p.TargetURL, p.Selection.ExcludedTables = mongoUserURL(t, p.target, mongoWriting+" collMod"), []string{"private"}
@@ -79,6 +80,7 @@ func TestMongoFinishUpdatesItsObjectsAndListsTheOthers(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"create": "seats", "validator": {"seat": {"$gte": 0}}}`, `{"createIndexes": "seats", "indexes": [{"name": "old", "key": {"at": 1}, "expireAfterSeconds": 60},
@@ -129,6 +131,7 @@ func TestMongoFollowsAgainAfterAnInterruptedFinish(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestMongoCopiesAUniqueIndexBesideItsPlainTwin(t *testing.T) {
 	p := newMongoPair(t)
 	twins := []struct{ collection, plain, unique string }{
@@ -185,6 +188,7 @@ func (p *mongoPair) drawIndexes(random *rand.Rand, collection string) {
 	}
 }
 
+//tier:soak
 func TestMongoFinishKeepsItsWordAboutDrawnIndexes(t *testing.T) {
 	t.Parallel()
 	for range oddRounds() {

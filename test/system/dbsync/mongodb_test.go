@@ -181,6 +181,7 @@ func TestMongoCopyResumesWhileDocumentsChange(t *testing.T) {
 	p.catchUp("people")
 }
 
+//tier:soak
 func TestMongoFollowsNewDroppedAndRenamedCollections(t *testing.T) {
 	p := newMongoPair(t)
 	p.Selection.ExcludedColumns = []string{"users.password"}

@@ -59,6 +59,7 @@ func fromMariaDBIntoEach(t *testing.T, test func(*verifiedPair)) {
 	}
 }
 
+//tier:soak SQLite|MariaDB
 func TestCascadesArriveInOrderWithoutANewCopy(t *testing.T) {
 	fromMariaDBIntoEach(t, func(p *verifiedPair) {
 		p.source.exec(chainTables + webTables + chainRows + webRows)
@@ -73,6 +74,7 @@ func TestCascadesArriveInOrderWithoutANewCopy(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestCascadesPassThroughKeysOfEachType(t *testing.T) {
 	fromMariaDBIntoEach(t, func(p *verifiedPair) {
 		p.source.exec("SET NAMES utf8mb4; CREATE TABLE roots (id int PRIMARY KEY); INSERT INTO roots VALUES (1), (2), (3)")
@@ -104,6 +106,7 @@ func TestCascadesPassThroughKeysOfEachType(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestCascadesAreExactWhereTheTargetHasOtherColumnsOrValues(t *testing.T) {
 	t.Parallel()
 	const exactText = "varchar(5) COLLATE utf8mb4_bin"
@@ -154,6 +157,7 @@ func TestCascadesFromAPrimaryKeyNeedNoCopyIfNULIsStripped(t *testing.T) {
 	p.wantNewCopy(false)
 }
 
+//tier:soak .*_for_a_while|.*_left_out|XA_transaction
 func TestCascadesFromABacklogAreAppliedOrCopied(t *testing.T) {
 	t.Parallel()
 	const remove = "DELETE FROM shops WHERE id = 1"
@@ -220,6 +224,7 @@ func TestCascadingDeletesDoNotRestartTheFirstCopy(t *testing.T) {
 	p.wantNewCopy(false)
 }
 
+//tier:soak
 func TestCopiesEndEqualAmidEndlessCascades(t *testing.T) {
 	t.Parallel()
 	statements := append([]string{

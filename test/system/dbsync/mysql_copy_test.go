@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak a_.*
 func TestMySQLCopyEndsEqualWhateverHappensWhileTheTargetIsBlocked(t *testing.T) {
 	t.Parallel()
 	mysql, mariaDB := &harness.MySQL(t).MySQLAccess, &harness.MariaDB(t).MySQLAccess

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak MySQL
 func TestMySQLMovesWithEachKindOfObject(t *testing.T) {
 	withinMySQL(t, func(t *testing.T, m *mysqlMove) { moveEachKindOfMySQLObject(t, m, mysqlSchema) })
 }
@@ -61,6 +62,7 @@ var mysqlMigrations = []string{
 	"CREATE OR REPLACE VIEW v{n} AS SELECT {n} AS {c}", "DROP PROCEDURE IF EXISTS p{n}; CREATE PROCEDURE p{n}() DELETE FROM {t}",
 }
 
+//tier:soak
 func TestMySQLMovesAfterGeneratedMigrations(t *testing.T) {
 	withinMySQL(t, func(_ *testing.T, m *mysqlMove) { moveAfterMySQLMigrations(m, 1) })
 }
@@ -91,6 +93,7 @@ func moveAfterMySQLMigrations(m *mysqlMove, seed uint64) {
 	m.wantSameDumps()
 }
 
+//tier:soak
 func TestMySQLFinishUpdatesDefinitionsAndListsTheRest(t *testing.T) {
 	withinMySQL(t, func(t *testing.T, m *mysqlMove) {
 		const tables = `CREATE TABLE pages (id int PRIMARY KEY, n int DEFAULT 1, parent int, KEY parent (parent), KEY n (n),
@@ -116,6 +119,7 @@ func TestMySQLFinishUpdatesDefinitionsAndListsTheRest(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLFullSchemaReplacesWhatDiffersAndSparesTheRest(t *testing.T) {
 	withinMySQL(t, func(t *testing.T, m *mysqlMove) {
 		const schema = `CREATE TABLE t (id int PRIMARY KEY, secret int, n int, KEY secret (secret)) COMMENT '%s'; CREATE VIEW v AS SELECT '%[1]s' AS a;

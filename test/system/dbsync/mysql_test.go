@@ -10,9 +10,11 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -94,6 +96,7 @@ func (p *mysqlPair) wantSame(table, columns string) {
 
 func (p *mysqlPair) newCopies() int { return strings.Count(p.log.String(), "copied again") }
 
+//tier:soak .*_to_(MySQL|MariaDB)
 func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
@@ -123,6 +126,7 @@ func TestMySQLSchemaChangesAreFollowed(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLPartitionsAndIndexesAreFollowedFromABacklog(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
@@ -179,17 +183,11 @@ func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 		p.change("INSERT INTO accounts WITH RECURSIVE n AS (SELECT 0 AS id UNION ALL SELECT id + 1 FROM n WHERE id < 49) SELECT id, 0 FROM n")
 
 		// The first copy runs under this load.
-		ctx, stopLoad := context.WithCancel(t.Context())
-		loaded := make(chan error, 1)
-		go func() {
-			var err error
-			for i := 1; err == nil && ctx.Err() == nil; i++ {
-				const transfer = "BEGIN; UPDATE accounts SET balance = balance + ? WHERE id = ?; INSERT INTO history VALUES (?); COMMIT"
-				_, err = p.writer.ExecContext(t.Context(), transfer, i%5+1, rand.IntN(50), i%5+1)
-			}
-
-			loaded <- err
-		}()
+		stopLoad := testkit.Feed(t, 2*time.Millisecond, func(round int) error {
+			const transfer = "BEGIN; UPDATE accounts SET balance = balance + ? WHERE id = ?; INSERT INTO history VALUES (?); COMMIT"
+			_, err := p.writer.ExecContext(t.Context(), transfer, round%5+1, rand.IntN(50), round%5+1)
+			return err
+		})
 
 		stop := p.follow()
 		harness.Eventually(t, patience, func() error {
@@ -216,10 +214,6 @@ func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 		})
 
 		stopLoad()
-		if err := <-loaded; err != nil {
-			t.Fatal(err)
-		}
-
 		stop()
 		p.drain()
 		p.wantSame("accounts", "id, balance, flag")
@@ -280,6 +274,7 @@ func runFinishingSteps(ctx context.Context, s *replica.Sync) error {
 	return err
 }
 
+//tier:soak
 func TestMySQLCollationsAreFollowed(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, true, func(t *testing.T, p *mysqlPair) {
@@ -305,6 +300,7 @@ func TestMySQLCollationsAreFollowed(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLTargetWithAnotherCollationMergesNoKeys(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
@@ -330,6 +326,7 @@ func TestMySQLTargetWithAnotherCollationMergesNoKeys(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLTargetKeepsACollationThatItsOldRowsNeed(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {
@@ -345,6 +342,7 @@ func TestMySQLTargetKeepsACollationThatItsOldRowsNeed(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLValuesThatAreStoredAsTextGetMoreDigits(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ target, from, to, value string }{

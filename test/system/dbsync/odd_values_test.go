@@ -16,7 +16,6 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -60,7 +59,7 @@ func (p *pair) repairAll() (found int64) {
 	p.t.Helper()
 	defer p.follow()()
 
-	report := (&verifiedPair{pair: p}).verify(verify.Options{Repairs: true, Patience: patience})
+	report := (&verifiedPair{pair: p}).verify(withRepair)
 	if !report.IsClean() {
 		p.t.Fatalf("the repair has left %+v", report)
 	}
@@ -91,6 +90,7 @@ var oddColumns = []struct{ name, typ, values string }{
 
 var oddModes = []string{"TRADITIONAL", "ANSI", "NO_BACKSLASH_ESCAPES", "PAD_CHAR_TO_FULL_LENGTH", "HIGH_NOT_PRECEDENCE", "NO_UNSIGNED_SUBTRACTION"}
 
+//tier:soak
 func TestOddValuesArriveWithinMySQLInAnyMode(t *testing.T) {
 	t.Parallel()
 	run := func(name string, start func(*testing.T) *harness.MySQLAccess, ownModes ...string) {
@@ -201,6 +201,8 @@ func TestOddDatesOfOtherSystemsObeyTheModeOfMySQL(t *testing.T) {
 }
 
 // These values don't fit, and the invalid enum beside them needs the server's lenient mode.
+//
+//tier:soak
 func TestOddValuesHideNoTruncation(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {

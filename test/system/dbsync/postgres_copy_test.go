@@ -247,6 +247,7 @@ func (b busySource) Lookup(ctx context.Context, table *db.Table, keys []db.Row, 
 	return b.Source.Lookup(ctx, table, keys, each)
 }
 
+//tier:soak
 func TestPostgresCopyEndsWhileKeysKeepChanging(t *testing.T) {
 	t.Parallel()
 	p, changes := newPostgresPair(t, movingRows), 0

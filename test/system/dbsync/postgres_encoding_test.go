@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestPostgresTextThatIsNotUTF8IsExplained(t *testing.T) {
 	t.Parallel()
 	target := harness.Postgres(t).NewDatabase(t)

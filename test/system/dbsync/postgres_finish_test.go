@@ -60,6 +60,7 @@ func wantSameLines(t *testing.T, got []string, want ...string) {
 	}
 }
 
+//tier:soak
 func TestPostgresFinishListsWhatItDoesNotCreate(t *testing.T) {
 	t.Parallel()
 	p, admin := newRolePair(t, pgschema.Application+"CREATE TABLE clicks (id int PRIMARY KEY, day date, FOREIGN KEY (id, day) REFERENCES visits)")
@@ -81,6 +82,7 @@ func TestPostgresFinishListsWhatItDoesNotCreate(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresFinishFollowsMigrationsOfItsOwnTables(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE t (id int CONSTRAINT pk PRIMARY KEY, a int, b int, c varchar(5), d int UNIQUE, e int);
@@ -104,6 +106,7 @@ func TestPostgresFinishFollowsMigrationsOfItsOwnTables(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresFinishUpdatesTablesFromAnEarlierSchema(t *testing.T) {
 	t.Parallel()
 	const earlier = `CREATE DOMAIN size AS int DEFAULT 1 CONSTRAINT fits CHECK (VALUE < 9); CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';

@@ -28,6 +28,8 @@ var fullWrites = []string{
 }
 
 // MQB_FULL_SEEDS is a range such as 1-100.
+//
+//tier:soak
 func TestFullSchemaAfterGeneratedHistories(t *testing.T) {
 	t.Parallel()
 	var first, last uint64

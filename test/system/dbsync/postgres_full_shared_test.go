@@ -22,6 +22,7 @@ func (m *fullMove) wantListed(parts ...string) {
 	wantText(m.t, fmt.Sprint(failure.Mismatches), parts...)
 }
 
+//tier:soak
 func TestFullSchemaKeepsTablesThatHaveLeftTheSync(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, "CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE archive AS SELECT 1 AS id; CREATE TABLE taken (id int PRIMARY KEY); CREATE TABLE gone (id int)")
@@ -38,6 +39,7 @@ func TestFullSchemaKeepsTablesThatHaveLeftTheSync(t *testing.T) {
 	m.wantInTarget("SELECT concat_ws(' ', to_regclass('archive'), to_regclass('taken'), to_regclass('gone'))", "archive taken")
 }
 
+//tier:soak
 func TestFullSchemaSparesWhatOtherTablesOfTheTargetUse(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE DOMAIN small AS int CHECK (VALUE < 9); CREATE TABLE lists (id int PRIMARY KEY, items small[]);
@@ -48,6 +50,7 @@ func TestFullSchemaSparesWhatOtherTablesOfTheTargetUse(t *testing.T) {
 	m.wantListed("uses type public.small", "uses column public.parts.id")
 }
 
+//tier:soak
 func TestFullSchemaReplacesOnlySelectedEmptyTables(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, "CREATE TABLE items (id int PRIMARY KEY); CREATE UNLOGGED TABLE cache (id int)")

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica/verify"
 )
 
+//tier:soak
 func TestPostgresFollowsIntoTablesWithTheirFullSchema(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -87,6 +88,7 @@ func TestPostgresFollowsIntoTablesWithTheirFullSchema(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAReplacedColumnThatIsInheritedIsRefusedWithAWayOut(t *testing.T) {
 	t.Parallel()
 	p := newConstrainedPair(t, "CREATE TABLE a (id int PRIMARY KEY, note text); CREATE TABLE b (PRIMARY KEY (id)) INHERITS (a)",

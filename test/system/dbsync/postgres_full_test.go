@@ -42,6 +42,7 @@ func TestFullSchemaHasEachKindOfObject(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestFullSchemaWithASuperuser(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, pgschema.Application+"ALTER TABLE events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; RESET ROLE;"+pgschema.Administrator)
@@ -58,6 +59,7 @@ const extensionWithRows = `CREATE EXTENSION citext; CREATE TABLE jobs (id serial
 	ALTER EXTENSION citext ADD TABLE jobs; ALTER EXTENSION citext ADD SEQUENCE jobs_id_seq;
 	UPDATE pg_extension SET extconfig = '{jobs,jobs_id_seq}'::regclass[]::oid[], extcondition = ARRAY['WHERE id > 0', ''] WHERE extname = 'citext';`
 
+//tier:soak
 func TestFullSchemaCopiesTheRowsOfExtensions(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, "CREATE TABLE items (id int PRIMARY KEY)")
@@ -70,6 +72,7 @@ func TestFullSchemaCopiesTheRowsOfExtensions(t *testing.T) {
 	m.require(m.comparePostgres("jobs"))
 }
 
+//tier:soak
 func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY); SELECT lo_create(7); RESET ROLE; CREATE EXTENSION pgrowlocks;
@@ -100,6 +103,7 @@ func TestFullSchemaNamesWhatIsMissingBeforeTheCopy(t *testing.T) {
 	m.finish()
 }
 
+//tier:soak
 func TestFullSchemaKeepsWhatTheUserHasAdded(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE TABLE items (id int PRIMARY KEY, old int, name text); CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY HASH (id);

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/test/pgschema"
 )
 
+//tier:soak
 func TestASyncRefusesATableWhoseRowsAreElsewhere(t *testing.T) {
 	t.Parallel()
 	for holder, statements := range pgschema.Holders {

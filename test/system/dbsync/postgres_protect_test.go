@@ -62,6 +62,8 @@ func TestAPlainSyncWarnsThatItShowsProtectedRows(t *testing.T) {
 }
 
 // Version 13 has these rights from the start.
+//
+//tier:soak
 func TestAMoveNeedsNoRightOnTheOIDsOfSubscriptions(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, "CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t DEFAULT VALUES")

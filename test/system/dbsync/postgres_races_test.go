@@ -101,6 +101,7 @@ func TestPostgresRunThatFrozeBeforeItHadASlotLeavesTheNextOneAlone(t *testing.T)
 	p.catchUp("t")
 }
 
+//tier:soak
 func TestPostgresNewTableThatIsBeingLoadedWaitsAlone(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE old (id int PRIMARY KEY)")

@@ -13,6 +13,7 @@ import (
 
 const typesOfT = "SELECT attname, format_type(atttypid, atttypmod), attnotnull FROM pg_attribute WHERE attrelid = 't'::regclass AND attname IN ('a', 'b', 'm', 'd')"
 
+//tier:soak
 func TestPostgresOwnTableFollowsAnyMigration(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE DOMAIN price AS numeric(5, 1);
@@ -37,6 +38,7 @@ func TestPostgresOwnTableFollowsAnyMigration(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresRebuildKeepsWhatUsersHaveAdded(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, a varchar(3), b text); INSERT INTO t VALUES (1, 'a', '7')")
@@ -62,6 +64,7 @@ func TestPostgresRebuildKeepsWhatUsersHaveAdded(t *testing.T) {
 	p.wantInTarget("SELECT confrelid::regclass FROM pg_constraint WHERE contype = 'f'", "renamed")
 }
 
+//tier:soak
 func TestPostgresUsersTablesStopOnceWithStatementsThatWork(t *testing.T) {
 	t.Parallel()
 	p := newConstrainedPair(t, `CREATE TABLE doc (id int PRIMARY KEY, body text NOT NULL DEFAULT 'x' CHECK (body LIKE '%'), at timestamp); CREATE INDEX lowered ON doc (lower(body));
@@ -86,6 +89,7 @@ func TestPostgresUsersTablesStopOnceWithStatementsThatWork(t *testing.T) {
 	p.wantInTarget("TABLE bodies", `"no JSON"`)
 }
 
+//tier:soak
 func TestPostgresTableWithoutUpdatesSaysSoUntilItIsFixed(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE named (name text NOT NULL UNIQUE, v int); INSERT INTO named VALUES ('a', 1); CREATE TABLE plain AS SELECT 1 AS v;
@@ -122,6 +126,7 @@ func TestPostgresTableWithoutUpdatesSaysSoUntilItIsFixed(t *testing.T) {
 	wantPhase(replica.PhaseFollowing)
 }
 
+//tier:soak
 func TestPostgresGeneratedColumnLeavesUpdatesWorking(t *testing.T) {
 	t.Parallel()
 	server := harness.PostgresVersion(t, 18)
@@ -137,6 +142,7 @@ func TestPostgresGeneratedColumnLeavesUpdatesWorking(t *testing.T) {
 	p.wantCopiesAgain(1)
 }
 
+//tier:soak
 func TestPostgresOwnColumnsAreNeverEmptiedSilently(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, seat int UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2)")

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak a_.*
 func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -87,6 +88,7 @@ func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresAnotherTypeStopsWithTheStatement(t *testing.T) {
 	t.Parallel()
 	p := newConstrainedPair(t, "CREATE TABLE t (id int PRIMARY KEY, v numeric)", "INSERT INTO t VALUES (1, 1.6)")
@@ -159,6 +161,7 @@ func TestPostgresColumnThatIsNoLongerGeneratedGetsItsValues(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresPartitionsThatChangeAndChangeBackAreNoticed(t *testing.T) {
 	t.Parallel()
 	const create = "CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (10) TO (20)"
@@ -179,6 +182,7 @@ func TestPostgresPartitionsThatChangeAndChangeBackAreNoticed(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresPartitionedTableIsOneTable(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY, v text) PARTITION BY RANGE (id); CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (0) TO (10);
@@ -195,6 +199,7 @@ func TestPostgresPartitionedTableIsOneTable(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE SCHEMA s; CREATE DOMAIN positive AS int NOT NULL DEFAULT 1 CHECK (VALUE > 0); CREATE SEQUENCE s.invoices INCREMENT 5; SELECT nextval('s.invoices');

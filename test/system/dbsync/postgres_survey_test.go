@@ -39,6 +39,7 @@ func TestPostgresMigrationIsOneCommitWithTheRowsOfOtherTables(t *testing.T) {
 	p.wantInTarget("SELECT price FROM t", "10")
 }
 
+//tier:soak
 func TestPostgresRemovedPartitionIsDeletedWithoutACopy(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE t (at timestamptz, shop text, PRIMARY KEY (at, shop)) PARTITION BY RANGE (at); CREATE TABLE archive (LIKE t INCLUDING ALL);
@@ -63,6 +64,7 @@ func TestPostgresRemovedPartitionIsDeletedWithoutACopy(t *testing.T) {
 	p.catchUp("t")
 }
 
+//tier:soak
 func TestPostgresLongBacklogIsCommittedInPartsDespiteANewColumn(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id serial PRIMARY KEY, filler text)")

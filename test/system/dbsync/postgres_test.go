@@ -188,6 +188,7 @@ func TestPostgresNewTableJoinsWhileTheOthersGoOn(t *testing.T) {
 	<-done
 }
 
+//tier:soak
 func TestPostgresNewTableWithAProblemStopsOnlyItself(t *testing.T) {
 	t.Parallel()
 	p, _ := newRolePair(t, "CREATE TABLE old (id int PRIMARY KEY)")

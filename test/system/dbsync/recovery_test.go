@@ -70,6 +70,8 @@ func TestSyncContinuesAfterARepairThatWasAheadOfIt(t *testing.T) {
 }
 
 // The log has a commit before a semi-synchronous replica confirms it, and snapshots see it only afterwards.
+//
+//tier:soak
 func TestMySQLRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	t.Parallel()
 	server := harness.StartMySQL(t, "--plugin-load-add=semisync_source.so", "--rpl-semi-sync-source-timeout=600000")

@@ -98,6 +98,7 @@ func TestRulesOutlastRenamesAndForgottenFlags(t *testing.T) {
 	p.wantNoSecret()
 }
 
+//tier:soak
 func TestRulesThatCannotHoldAreRefused(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE users (id int PRIMARY KEY, email text NOT NULL, born date, lowered text GENERATED ALWAYS AS (lower(email)) STORED) PARTITION BY RANGE (id);
@@ -123,6 +124,7 @@ func TestRulesThatCannotHoldAreRefused(t *testing.T) {
 	p.catchUp("users")
 }
 
+//tier:soak
 func TestRulesLetARowWithALargeValueEnterAFilter(t *testing.T) {
 	p := postgresToClickHouse(t, "CREATE TABLE t (id int PRIMARY KEY, tenant int, body text, email text); INSERT INTO t SELECT n, n, "+largeValue+", 's3cr3t@' FROM generate_series(7, 9) n")
 	p.setRules("t.email=hash", "t: tenant == 7")
@@ -163,6 +165,7 @@ func TestRulesApplyToRowsThatACopyFetches(t *testing.T) {
 	p.wantRuledRepairs(0)
 }
 
+//tier:soak
 func TestRulesFollowTheRenamesOfMySQL(t *testing.T) {
 	t.Parallel()
 	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)

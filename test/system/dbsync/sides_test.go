@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak (MariaDB|MySQL|MongoDB)_to_.*
 func TestSidesThatAreSwappedOrIdenticalAreRefused(t *testing.T) {
 	forSystems(t, func(t *testing.T, source, target string) {
 		a, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)
@@ -57,6 +58,7 @@ func TestSidesAreSwappedIfMostTablesWouldBeEmptied(t *testing.T) {
 	p.catchUp("u")
 }
 
+//tier:soak
 func TestSidesOfMongoAreSwappedBeforeAnythingIsPublished(t *testing.T) {
 	t.Parallel()
 	a, b := newTwoWayDatabase(t, "MongoDB"), newTwoWayDatabase(t, "MongoDB")
@@ -103,6 +105,7 @@ func TestSidesMayBeTwoSchemasOfOneDatabase(t *testing.T) {
 	forth.must(forth.tryEnd(false))
 }
 
+//tier:soak
 func TestSidesTellAStandbyFromAPromotedClone(t *testing.T) {
 	t.Parallel()
 	primary := harness.StartPostgres(t)
@@ -142,6 +145,7 @@ func (p *pair) wantForeign() {
 	p.drain()
 }
 
+//tier:soak
 func TestSidesOfAnotherMongoSetWithTheSameNameAreForeign(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"insert": "t", "documents": [{"_id": 1}]}`)
@@ -153,6 +157,7 @@ func TestSidesOfAnotherMongoSetWithTheSameNameAreForeign(t *testing.T) {
 	p.wantForeign()
 }
 
+//tier:soak .*_to_(PostgreSQL|MariaDB|ClickHouse|MongoDB)
 func TestSidesKeepOneOwnerForEachTable(t *testing.T) {
 	forSystems(t, func(t *testing.T, source, target string) {
 		a, c, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)

@@ -109,6 +109,7 @@ func (p *sqlTargetPair) wantEqual(table string, columns ...string) {
 	p.wantLines(query, harness.PostgresValue[[]string](p.t, p.SourceURL, "SELECT coalesce(array_agg(line), '{}') FROM ("+query+") lines")...)
 }
 
+//tier:soak MySQL
 func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 	columns := []struct{ typ, value, inMySQL, inSQLite string }{
 		{typ: "boolean", value: "true", inMySQL: "1", inSQLite: "1"},
@@ -189,6 +190,7 @@ func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change(`CREATE TABLE words (word text PRIMARY KEY, email varchar(20) NOT NULL UNIQUE, uses int, body text, old int NOT NULL);
@@ -217,6 +219,7 @@ func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 	})
 }
 
+//tier:soak MariaDB|MySQL
 func TestSQLTargetsKeepTheirOwnConstraints(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		const tables = `CREATE TABLE people (id int PRIMARY KEY, email varchar(20) UNIQUE, name varchar(20));
@@ -269,6 +272,7 @@ func TestSQLTargetsShowWholeTransactionsWhileATableIsCopied(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestSQLTargetsWithALenientKeyDeleteOnlyTheSameText(t *testing.T) {
 	intoSQLTargets(t, []string{"MariaDB", "MySQL"}, func(t *testing.T, p *sqlTargetPair) {
 		harness.MariaDBExec(t, p.owner, "CREATE TABLE words (word varchar(9), code char(4), PRIMARY KEY (word, code)) CHARACTER SET latin1")

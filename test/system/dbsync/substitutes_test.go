@@ -46,6 +46,7 @@ func (p *mysqlPair) wantSummary(table, columns, want string) {
 	}
 }
 
+//tier:soak
 func TestZeroDatesBecomeNullOnceChosen(t *testing.T) {
 	p := newLenientPair(t)
 	harness.PostgresExec(t, p.TargetURL, "CREATE TABLE mine (id int PRIMARY KEY, spelled text, d date NOT NULL)")
@@ -84,6 +85,7 @@ func TestZeroDatesBecomeNullOnceChosen(t *testing.T) {
 	p.wantUnfit("a key can't be NULL")
 }
 
+//tier:soak
 func TestNULCharactersChangeOnceChosen(t *testing.T) {
 	for choice, with := range map[string]string{db.NULStrip: "", db.NULReplace: "\uFFFD"} {
 		t.Run(choice, func(t *testing.T) {
@@ -111,6 +113,7 @@ func TestNULCharactersChangeOnceChosen(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAnUnfitValueNamesRemediesThatWork(t *testing.T) {
 	for system, statements := range map[string][2]string{
 		"PostgreSQL": {"CREATE TABLE t (id int PRIMARY KEY, v int)", "ALTER TABLE t ALTER v TYPE text"},
@@ -132,6 +135,7 @@ func TestAnUnfitValueNamesRemediesThatWork(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestClickHouseGetsDistantYearsAndNullForZeroDates(t *testing.T) {
 	t.Parallel()
 	source, random := newVerifiedDatabase(t, "MySQL"), newOddRandom(t)

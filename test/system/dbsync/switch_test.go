@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak open_transactions|without_the_target|interrupted_and_dropped|refused_before_it_touches
 func TestSwitch(t *testing.T) {
 	t.Parallel()
 	mqbctl := newHookedCommand(t)
@@ -169,6 +170,8 @@ func switchWithOpenTransactions(t *testing.T, m *move) {
 }
 
 // A prepared transaction keeps the whole server from creating slots, so this test has its own.
+//
+//tier:soak
 func TestSwitchGivesUpAfterItsPause(t *testing.T) {
 	t.Parallel()
 	mqbctl, server := newHookedCommand(t), harness.StartPostgres(t)
@@ -202,6 +205,7 @@ func TestSwitchGivesUpAfterItsPause(t *testing.T) {
 	}), "prepared transaction 'payment'")
 }
 
+//tier:soak
 func TestSwitchYieldsToARouteAndSurvivesALostAnswer(t *testing.T) {
 	t.Parallel()
 	mqbctl, p := newHookedCommand(t), newPostgresPair(t, "CREATE TABLE entries (id int PRIMARY KEY)")

@@ -100,6 +100,7 @@ func TestPostgresCheckNamesTheGrantThatItLacks(t *testing.T) {
 	p.Config = admin.Config // which owns the publications
 }
 
+//tier:soak
 func TestSQLTargetRunFindsWhatWasDoneToItsTables(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change("CREATE TABLE t (id int PRIMARY KEY, n int)")
@@ -119,6 +120,7 @@ func TestSQLTargetRunFindsWhatWasDoneToItsTables(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestClickHouseRunFindsWhatWasDoneToItsTables(t *testing.T) {
 	p := postgresToClickHouse(t, "CREATE TABLE t (id int PRIMARY KEY, at timestamptz NOT NULL, note text); INSERT INTO t VALUES (1, now()), (2, now())")
 	p.drain()
@@ -145,6 +147,7 @@ func TestClickHouseRunFindsWhatWasDoneToItsTables(t *testing.T) {
 	p.wantRows("t", "id", "1")
 }
 
+//tier:soak
 func TestMongoRunFindsWhatWasDoneToItsCollections(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"create": "a"}`, `{"create": "b"}`)

@@ -43,6 +43,7 @@ func (p *pair) drainAfterFixes(run func(statements string)) {
 	p.drain()
 }
 
+//tier:soak MariaDB|MySQL
 func TestSQLTargetsAreRebuiltWithWhatUsersAdded(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change(peopleWithTextAges)
@@ -73,6 +74,7 @@ func TestSQLTargetsAreRebuiltWithWhatUsersAdded(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestSQLTargetsPrintStatementsThatWorkForUsersTables(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		const children = `CREATE TABLE pets (id integer PRIMARY KEY, owner integer, FOREIGN KEY (owner) REFERENCES people (id) ON DELETE CASCADE);`
@@ -114,6 +116,7 @@ func (p *clickHousePair) inDatabase(statements ...string) {
 	}
 }
 
+//tier:soak
 func TestClickHouseIsRebuiltWithWhatUsersAdded(t *testing.T) {
 	p := postgresToClickHouse(t, peopleWithTextAges)
 	p.drain()
@@ -134,6 +137,7 @@ func TestClickHouseIsRebuiltWithWhatUsersAdded(t *testing.T) {
 	wantText(t, p.server.Query(t, "SHOW CREATE TABLE "+p.database+".people"), "INDEX mine")
 }
 
+//tier:soak
 func TestClickHouseFollowsAKeyThatWasRenamedWhileItWasStopped(t *testing.T) {
 	p := postgresToClickHouse(t, "CREATE TABLE plain (id int PRIMARY KEY); CREATE TABLE indexed (id int PRIMARY KEY); INSERT INTO plain VALUES (1); INSERT INTO indexed VALUES (1)")
 	p.drain()
@@ -145,6 +149,7 @@ func TestClickHouseFollowsAKeyThatWasRenamedWhileItWasStopped(t *testing.T) {
 	p.wantRows("indexed", "other", "1 2")
 }
 
+//tier:soak
 func TestClickHousePrintsStatementsThatWorkForUsersTables(t *testing.T) {
 	p := postgresToClickHouse(t, peopleWithTextAges)
 	p.inDatabase(`CREATE TABLE @.people (id Int32, code Nullable(Int32), age Nullable(String) DEFAULT 'none' CODEC(ZSTD), __mqb_version UInt64, __mqb_deleted UInt8)
@@ -156,6 +161,7 @@ func TestClickHousePrintsStatementsThatWorkForUsersTables(t *testing.T) {
 	p.wantRows("people", "code, id, age + 0", "10|1|5 20|2|3 30|3|7 40|NULL|8 50|1|9")
 }
 
+//tier:soak
 func TestClickHouseDeletesTheRowsOfADroppedPartition(t *testing.T) {
 	p := postgresToClickHouse(t, monthlyEvents)
 	p.drain()
@@ -166,6 +172,7 @@ func TestClickHouseDeletesTheRowsOfADroppedPartition(t *testing.T) {
 	p.wantCopiesAgain(0)
 }
 
+//tier:soak
 func TestMongoIndexesThatWereDroppedOrRedefinedRefuseNothing(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"insert": "items", "documents": [{"_id": 1}]}`,
@@ -182,6 +189,7 @@ func TestMongoIndexesThatWereDroppedOrRedefinedRefuseNothing(t *testing.T) {
 	wantText(t, strings.Join(p.indexes(p.target, "items"), " "), "mine_1")
 }
 
+//tier:soak
 func TestMongoCollectionsThatSwapNamesWhileItIsStoppedAreCopiedAgain(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"insert": "a", "documents": [{"_id": 1}]}`, `{"insert": "b", "documents": [{"_id": 2, "x": [1], "y": [2]}]}`,
@@ -195,6 +203,7 @@ func TestMongoCollectionsThatSwapNamesWhileItIsStoppedAreCopiedAgain(t *testing.
 	p.catchUp("a", "b")
 }
 
+//tier:soak
 func TestMongoCollectionWithANewCollationIsRebuilt(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"create": "words", "collation": {"locale": "en", "strength": 2}}`, `{"insert": "words", "documents": [{"_id": "a"}]}`)

@@ -40,6 +40,7 @@ func drawExpression(random *rand.Rand, symbol string, depth int) string {
 	})
 }
 
+//tier:soak
 func TestTranslatedExpressionsHaveTheValuesOfTheSource(t *testing.T) {
 	seed := expressionSeeds.Add(1)
 	intoPostgres(t, db.SchemaFull, func(t *testing.T, p translatedPair) {

@@ -120,6 +120,7 @@ func (p translatedPair) wantRefused(statements ...string) {
 
 const lenientCollation = "collation utf8mb4_general_ci"
 
+//tier:soak tables
 func TestTranslatedSchemaServesTheApplication(t *testing.T) {
 	t.Parallel()
 	for _, schema := range []string{db.SchemaTables, db.SchemaFull} {
@@ -154,6 +155,7 @@ func testTranslatedSchema(t *testing.T, p translatedPair) {
 	p.wantInTarget("SELECT seen > '2002-01-01' AND NOT EXISTS (TABLE posts) FROM users", "true")
 }
 
+//tier:soak
 func TestTranslatedSchemaListsWhatItLacks(t *testing.T) {
 	intoPostgres(t, "", func(t *testing.T, p translatedPair) {
 		p.Selection.ExcludedTables = []string{"secrets"}
@@ -184,6 +186,7 @@ func TestTranslatedZeroDatesStayNullable(t *testing.T) {
 	p.wantRefused("INSERT INTO t (id) VALUES (3)")
 }
 
+//tier:soak
 func TestTranslatedSyncContinuesAfterAnInterruptedFinish(t *testing.T) {
 	p := newTranslatedPair(t, sharedMariaDB, "")
 	p.change(`CREATE TABLE t (id bigint unsigned AUTO_INCREMENT PRIMARY KEY, parent bigint unsigned, n int DEFAULT 1, size enum('s'), seen datetime ON UPDATE now(),
@@ -214,6 +217,7 @@ func (p translatedPair) wantTypes(table, want string) {
 	p.wantInTarget("SELECT string_agg(udt_name, ' ' ORDER BY ordinal_position) FROM information_schema.columns WHERE table_name = '"+table+"'", want)
 }
 
+//tier:soak
 func TestTranslatedTypesFollowMigrations(t *testing.T) {
 	intoPostgres(t, db.SchemaFull, func(t *testing.T, p translatedPair) {
 		p.change("CREATE TABLE t (id bigint unsigned PRIMARY KEY, a tinyint(1), b bit(1), c time, d int); INSERT INTO t VALUES (1, 1, 1, '23:59:59', 1), (2, 0, 0, 0, 0)")
@@ -251,6 +255,7 @@ func (p translatedPair) drainWithRemedies() {
 	p.verifyRows(verify.Options{})
 }
 
+//tier:soak
 func TestTranslatedTypesAreWidenedAsTheErrorSays(t *testing.T) {
 	p := newTranslatedPair(t, sharedMariaDB, db.SchemaFull)
 	p.change(`CREATE TABLE keyless (a bool, b time); INSERT INTO keyless VALUES (2, '-01:00:00');
@@ -267,6 +272,7 @@ func TestTranslatedTypesAreWidenedAsTheErrorSays(t *testing.T) {
 	p.wantTypes("t", "int4 numeric interval int2")
 }
 
+//tier:soak
 func TestIndexGivesItsNameToATable(t *testing.T) {
 	t.Parallel()
 	for separator, sqliteURL := range map[string]string{"_": "", "@": "sqlite://" + t.TempDir() + "/target.db"} {

@@ -80,6 +80,11 @@ func (p *verifiedPair) verify(options verify.Options) (report verify.Report) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 2*patience)
 	defer cancel()
 
+	// On a busy machine, the default would take a slow sync for a stopped one.
+	if options.Patience == 0 && p.runs.Load() > 0 {
+		options.Patience = patience
+	}
+
 	err := p.with(func(s *replica.Sync) (err error) {
 		if p.beforeApply != nil {
 			s.Target = observedTarget{s.Target, p.beforeApply}

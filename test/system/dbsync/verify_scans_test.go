@@ -83,6 +83,7 @@ func (p *verifiedPair) repairUnsteadily(memory int64, wantFound int64) *unsteady
 	return source
 }
 
+//tier:soak
 func TestVerifyLooksUpWhatAScanHasMissed(t *testing.T) {
 	t.Parallel()
 	for _, systems := range []string{withinPostgres, "PostgreSQL to MySQL", "PostgreSQL to SQLite", "MySQL to PostgreSQL", "MySQL to MySQL"} {

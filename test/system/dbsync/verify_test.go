@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/verify"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -26,6 +27,7 @@ var withRepair = verify.Options{Repairs: true}
 
 const withinPostgres = "PostgreSQL to PostgreSQL"
 
+//tier:soak .*(SQLite|MariaDB|MySQL).*
 func TestVerifyFindsAndRepairsExactlyThreeRows(t *testing.T) {
 	t.Parallel()
 	rows, err := strconv.ParseInt(cmp.Or(os.Getenv("MQB_VERIFY_ROWS"), "20000"), 10, 64)
@@ -73,6 +75,7 @@ func TestVerifyFindsAndRepairsExactlyThreeRows(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestVerifyRepairsClickHouseWithoutShadowingLaterChanges(t *testing.T) {
 	p := newVerifiedPair(t, "PostgreSQL to ClickHouse")
 	p.source.exec("CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1, 'a'), (2, 'b'), (3, 'c')")
@@ -87,6 +90,7 @@ func TestVerifyRepairsClickHouseWithoutShadowingLaterChanges(t *testing.T) {
 	p.wantClean()
 }
 
+//tier:soak
 func TestVerifyRepairsMongoDocuments(t *testing.T) {
 	t.Parallel()
 	server := harness.Mongo(t)
@@ -107,21 +111,11 @@ func TestVerifyRepairsMongoDocuments(t *testing.T) {
 }
 
 // keepWriting runs each of some statements again and again, until the test ends.
-func (p *verifiedPair) keepWriting(statements ...string) {
-	ctx, cancel := context.WithCancel(p.t.Context())
+func (p *verifiedPair) keepWriting(pause time.Duration, statements ...string) {
 	conn := harness.PostgresConnect(p.t, p.SourceURL)
-	var writer sync.WaitGroup
-	writer.Go(func() {
-		for i := 0; ctx.Err() == nil; i++ {
-			if _, err := conn.Exec(ctx, statements[i%len(statements)]); err != nil && ctx.Err() == nil {
-				p.t.Error(err)
-				return
-			}
-		}
-	})
-	p.t.Cleanup(func() {
-		cancel()
-		writer.Wait()
+	testkit.Feed(p.t, pause, func(round int) error {
+		_, err := conn.Exec(p.t.Context(), statements[round%len(statements)])
+		return err
 	})
 }
 
@@ -135,7 +129,7 @@ func TestVerifyUnderLoadReportsOnlyRealDifferences(t *testing.T) {
 		CREATE TABLE jobs (id serial PRIMARY KEY); INSERT INTO jobs SELECT FROM generate_series(1, 20)`)
 	p.drain()
 	p.follow()
-	p.keepWriting(`UPDATE accounts SET balance = balance + 1 WHERE id = (SELECT 10 + (random() * 1990)::int); UPDATE branches SET balance = balance + 1;
+	p.keepWriting(2*time.Millisecond, `UPDATE accounts SET balance = balance + 1 WHERE id = (SELECT 10 + (random() * 1990)::int); UPDATE branches SET balance = balance + 1;
 			INSERT INTO history VALUES ('new', clock_timestamp()), ('always the same', NULL)`,
 		"UPDATE flags SET is_set = NOT is_set WHERE random() < 0.2; UPDATE loose_flags SET is_set = NOT is_set WHERE random() < 0.2",
 		"INSERT INTO jobs DEFAULT VALUES; DELETE FROM jobs WHERE id = (SELECT min(id) FROM jobs)")
@@ -171,6 +165,7 @@ func TestVerifyCountsARowThatNeverStandsStillAsBusy(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestVerifyRepairsAgainWhatItHasOverwritten(t *testing.T) {
 	p := newVerifiedPair(t, withinPostgres)
 	p.source.exec("CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1, 'old')")
@@ -197,6 +192,7 @@ func TestVerifyRepairsAgainWhatItHasOverwritten(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestVerifySaysThatTheSyncIsStopped(t *testing.T) {
 	p := newVerifiedPair(t, withinPostgres)
 	p.source.exec("CREATE TABLE items (id int PRIMARY KEY); CREATE TABLE log (line text)")

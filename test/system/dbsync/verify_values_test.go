@@ -84,6 +84,7 @@ func insertVerifiedValues(table string, columns [][]string, firstID int) (statem
 	return statements
 }
 
+//tier:soak PostgreSQL_to_(MySQL|ClickHouse)
 func TestVerifyIsCleanAfterASyncOfAllTypes(t *testing.T) {
 	t.Parallel()
 	pairs := []string{withinPostgres, "PostgreSQL to MySQL", "PostgreSQL to ClickHouse", "MySQL to PostgreSQL", "MySQL to SQLite", "MariaDB to MariaDB"}
@@ -144,6 +145,7 @@ func TestVerifyReportsValuesThatTheTargetCannotHold(t *testing.T) {
 	p.wantFindings(rounding, false, "items: 1 missing id=3000000000")
 }
 
+//tier:soak
 func TestVerifyComparesTheJSONNumbersOfMySQLByValue(t *testing.T) {
 	p := newVerifiedPair(t, "MySQL to MySQL")
 	p.source.exec("CREATE TABLE t (id int PRIMARY KEY, doc json); INSERT INTO t VALUES (1, JSON_OBJECT('price', 12.50))")
@@ -157,6 +159,7 @@ func TestVerifyComparesTheJSONNumbersOfMySQLByValue(t *testing.T) {
 	p.wantFindings(verify.Options{}, false, "t: 1 changed id=3 doc")
 }
 
+//tier:soak
 func TestVerifyComparesTheJSONOfMariaDBAsText(t *testing.T) {
 	p := newVerifiedPair(t, "MariaDB to MariaDB")
 	p.source.exec("CREATE TABLE t (id int PRIMARY KEY, doc json); INSERT INTO t VALUES (1, '[12.50]'), (2, '[12.50]')")

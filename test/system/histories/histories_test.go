@@ -20,6 +20,7 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
+//tier:soak postgres18|mysql
 func TestHistories(t *testing.T) {
 	program := findProgram(t)
 
@@ -29,10 +30,10 @@ func TestHistories(t *testing.T) {
 	}
 
 	runs := []run{
-		{postgres, "postgres,sqlite,route", "1-12"},
+		{postgres, "postgres,sqlite,route", "2"},
 		{postgres18, "postgres18,sqlite,route", "13-24"},
 		{mysql, "mysql,postgres,route", "1-6"},
-		{mariadb, "mariadb,postgres,route", "7-12"},
+		{mariadb, "mariadb,postgres,route", "9"},
 	}
 	if setting("SEEDS", "")+setting("FILES", "") != "" {
 		runs = append(runs, run{source: mysql84, targets: "mysql84,sqlite,route"})

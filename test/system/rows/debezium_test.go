@@ -58,6 +58,7 @@ var debeziumColumns = []struct {
 	{postgresType: "mood[]", first: `{sad,"ok, fine"}`, second: "{}"},
 }
 
+//tier:soak
 func TestChangesArriveThroughDebeziumsEvents(t *testing.T) {
 	t.Parallel()
 	postgres, mysql, broker := harness.Postgres(t), harness.MySQL(t), harness.Kafka(t)

@@ -17,6 +17,8 @@ const reachesOthers = "even if other writers have stored them"
 // copy. The second wants all rows that the route didn't write untouched, unless it has announced otherwise.
 //
 // A trigger keeps each version of the source's rows, so PostgreSQL also computes which keys a route may write.
+//
+//tier:soak 2|3
 func TestChangesSpareTheRowsOfOthers(t *testing.T) {
 	forEachSeed(t, func(t *testing.T, random *rand.Rand, stores []store, counts *tally) {
 		h := newHistory(random)

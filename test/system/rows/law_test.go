@@ -43,6 +43,8 @@ const (
 // computes those with a SELECT. Any other end must be announced when the route starts. To repeat a seed of make soak:
 //
 //	make soak-changes SEED=17 CHANGE_SEEDS=1
+//
+//tier:soak 1|3
 func TestChangesEndAsAFreshCopy(t *testing.T) {
 	forEachSeed(t, func(t *testing.T, random *rand.Rand, stores []store, counts *tally) {
 		runHistory(t, newHistory(random), stores, counts)

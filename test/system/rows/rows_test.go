@@ -163,6 +163,8 @@ func TestEachValueArrivesOrIsRefusedByName(t *testing.T) {
 }
 
 // Each table goes to its own system and to one other. So the default number of tables covers each pair.
+//
+//tier:soak
 func TestRandomTablesArriveAsTheyLeft(t *testing.T) {
 	t.Parallel()
 	list := systems

@@ -12,6 +12,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 var databases atomic.Int64
 
 // newTarget returns a target with an empty database.

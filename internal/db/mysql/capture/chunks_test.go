@@ -52,6 +52,7 @@ func (d *database) awaitNoTransaction() {
 	})
 }
 
+//tier:soak MySQL
 func TestMigrationsPassWhileTheTargetIsBlocked(t *testing.T) {
 	const rows = 1500
 	onBoth(t, func(t *testing.T, d *database) {
@@ -144,6 +145,7 @@ func TestTableWithoutAKeyIsNotReadInALaterVersion(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestSplitAndCopyReadEachRowAboutOnce(t *testing.T) {
 	const rows, rangeRows = 30_000, 5000
 	onBoth(t, func(t *testing.T, d *database) {

@@ -76,6 +76,7 @@ func TestLogThatIsPurgedUpToThePositionIsNoGap(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestUnreadStreamOutlastsTimeoutsAndLetsTheServerStop(t *testing.T) {
 	timeouts := []string{"--net-write-timeout=1", "--net-read-timeout=1"}
 	t.Run("MariaDB", func(t *testing.T) {

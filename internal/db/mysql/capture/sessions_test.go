@@ -42,6 +42,8 @@ func (d *database) awaitSessions(want int, condition string) {
 }
 
 // After KILL CONNECTION, a few of these handshakes would get the bytes of a closed log.
+//
+//tier:soak
 func TestClosingABusyLogBreaksNoOtherConnection(t *testing.T) {
 	d := newDatabase(t, &harness.MySQL(t).MySQLAccess)
 	server := d.connect(d.url)

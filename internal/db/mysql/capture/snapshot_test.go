@@ -116,6 +116,7 @@ var keys = [][2]string{
 	{"varchar(4) CHARACTER SET latin1 COLLATE latin1_german2_ci", "'ad'|'ä'|'af'"},
 }
 
+//tier:soak MySQL
 func TestRangesAndLookupsFindEachKeyOnce(t *testing.T) {
 	onBoth(t, func(t *testing.T, d *database) {
 		for i, key := range keys {

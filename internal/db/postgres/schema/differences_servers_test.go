@@ -94,6 +94,7 @@ func lineOf(m db.Mismatch) string {
 	return strings.TrimSuffix(fmt.Sprintf("%s %s: %s / %s", m.Object, m.What, m.Source, m.Target), ":  / ") + "\n"
 }
 
+//tier:soak
 func TestSchemasDifferExactlyIfTheirDumpsDo(t *testing.T) { checkMutations(t, 0, 18) }
 
 func checkMutations(t *testing.T, from, to int) {

@@ -96,6 +96,7 @@ func applyToAccounts(t *testing.T, url, alteration string, sets ...db.Set) (resu
 	return fmt.Sprintf("%s, %d missing", rows, missing), refusal
 }
 
+//tier:soak
 func TestALargeSetHasTheResultOfSmallOnes(t *testing.T) {
 	t.Parallel()
 	url := harness.Postgres(t).NewDatabase(t)

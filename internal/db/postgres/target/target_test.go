@@ -12,6 +12,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 func TestTarget(t *testing.T) {
 	t.Parallel()
 	dbtest.Run(t, func(t *testing.T) db.Target {

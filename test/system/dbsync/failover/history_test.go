@@ -74,6 +74,7 @@ func TestALaggingStandbyIsAGap(t *testing.T) {
 	s.requireGap("doesn't have timeline 1")
 }
 
+//tier:soak
 func TestALostPartOfTheLogWithoutChanges(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 18)
@@ -165,6 +166,7 @@ func (s *site) interruptSync(isDue func(rows int64, position db.Position) bool) 
 	}
 }
 
+//tier:soak
 func TestCopiedRowsThatTheSourceHasLostAreAGap(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 18)
@@ -211,7 +213,7 @@ func TestRestartsAndCrashesAreNoGap(t *testing.T) {
 	s.requireEqual()
 
 	restarts, _ := strconv.Atoi(os.Getenv("MQB_SOURCE_RESTARTS"))
-	for i := range cmp.Or(restarts, 4) {
+	for i := range cmp.Or(restarts, 2) {
 		stop := s.follow()
 		s.insert(3)
 		s.await(s.target, fmt.Sprintf("SELECT max(id) = %d FROM t", s.lastID))

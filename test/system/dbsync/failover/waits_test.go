@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestStuckReadersDontDelayAShutdown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 18)
@@ -46,6 +47,7 @@ func TestStuckReadersDontDelayAShutdown(t *testing.T) {
 	<-ended
 }
 
+//tier:soak
 func TestAWildcardMakesNeitherASynchronousStandby(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 0)

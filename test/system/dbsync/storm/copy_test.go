@@ -33,14 +33,28 @@ var migrations = []string{
 const longestWaitSQL = `SELECT coalesce(max(extract(epoch FROM clock_timestamp() - query_start)), 0)::float8 FROM pg_stat_activity
 	WHERE usename = 'app' AND wait_event_type = 'Lock' AND pg_blocking_pids(pid) && ARRAY(SELECT pid FROM pg_stat_activity WHERE usename = 'mqb')`
 
-// The target stays frozen until each kind of migration has passed. Only make soak, which has the machine to itself, limits the waits.
+//tier:soak
 func TestACopyNeverHoldsUpTheApplication(t *testing.T) {
 	t.Parallel()
-	freeze := time.Duration(readNumber(t, "MQB_COPY_FREEZE", 1)) * time.Second
+	copyBesideMigrations(t, time.Second)
+}
+
+func BenchmarkLongestWaitForACopy(b *testing.B) {
+	for b.Loop() {
+		longestWait := copyBesideMigrations(b, time.Minute)
+		b.ReportMetric(longestWait.Seconds(), "s/wait")
+		if longestWait > 2*time.Second {
+			b.Errorf("the application has waited %v for mqb", longestWait)
+		}
+	}
+}
+
+// copyBesideMigrations keeps the target frozen until each kind of migration has passed, and at least for freeze.
+func copyBesideMigrations(t testing.TB, freeze time.Duration) (longestWait time.Duration) {
+	programs := fleettest.Build(t, "")
 	bank := newPgbench(t, size{rate: 100, branches: readNumber(t, "MQB_COPY_BRANCHES", 2)}, true)
 	harness.PostgresExec(t, bank.server.URL("bank"), "CREATE ROLE mqb LOGIN REPLICATION; GRANT app TO mqb; GRANT CREATE ON DATABASE bank TO mqb")
-	target, programs := newOwnedDatabase(t, harness.StartPostgres(t), ""), t.TempDir()
-	harness.BuildPrograms(t, "", programs)
+	target := newOwnedDatabase(t, harness.StartPostgres(t), "")
 	drain := harness.Spec{Path: filepath.Join(programs, "mqbctl"), Args: []string{"sync", strings.Replace(bank.database, "//app@", "//mqb@", 1), target, "--drain"}}
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -48,7 +62,7 @@ func TestACopyNeverHoldsUpTheApplication(t *testing.T) {
 
 	application, migrated := new(errgroup.Group), make(chan struct{}, 1)
 	migrator, watcher := harness.PostgresConnect(t, bank.database), harness.PostgresConnect(t, bank.server.URL("bank"))
-	var longestWait, slowestMigration time.Duration
+	var slowestMigration time.Duration
 	application.Go(func() error { return watchWaits(ctx, watcher, &longestWait) })
 	bank.startLoad()
 
@@ -74,8 +88,8 @@ func TestACopyNeverHoldsUpTheApplication(t *testing.T) {
 	stop()
 	fleettest.Must(t, application.Wait())
 	t.Logf("the copy took %v, the longest wait for mqb %v, the slowest migration %v\n%s", time.Since(began), longestWait, slowestMigration, copying.Log())
-	if strings.Contains(bank.load.Log(), "error") || strings.Contains(bank.server.Process().Log(), "deadlock detected") || freeze >= time.Minute && longestWait > 2*time.Second {
-		t.Errorf("the application has failed or waited:\n%s", bank.load.Log())
+	if strings.Contains(bank.load.Log(), "error") || strings.Contains(bank.server.Process().Log(), "deadlock detected") {
+		t.Errorf("the application has failed:\n%s", bank.load.Log())
 	}
 
 	bank.stopLoad()
@@ -86,10 +100,12 @@ func TestACopyNeverHoldsUpTheApplication(t *testing.T) {
 			t.Errorf("%s has %s, want %s", name, got, want)
 		}
 	}
+
+	return longestWait
 }
 
 // freezeDuringCopy stops the backends of a database once it gets rows. Each one has a process group of its own.
-func freezeDuringCopy(t *testing.T, url string) (thaw func()) {
+func freezeDuringCopy(t testing.TB, url string) (thaw func()) {
 	conn := harness.PostgresConnect(t, url)
 	var backends []int
 	harness.Eventually(t, patience, func() error {

@@ -15,14 +15,14 @@ import (
 
 // pgbench is the bank that comes with PostgreSQL. Its history has no key.
 type pgbench struct {
-	t        *testing.T
+	t        testing.TB
 	rate     int
 	server   *harness.PostgresServer
 	database string // its URL
 	load     *harness.Process
 }
 
-func newPgbench(t *testing.T, size size, isOrdinary bool) *pgbench {
+func newPgbench(t testing.TB, size size, isOrdinary bool) *pgbench {
 	b := &pgbench{t: t, rate: size.rate, server: harness.StartPostgres(t)}
 	if isOrdinary {
 		b.database = newOwnedDatabase(t, b.server, "REPLICATION")
@@ -35,13 +35,13 @@ func newPgbench(t *testing.T, size size, isOrdinary bool) *pgbench {
 }
 
 // newOwnedDatabase returns the URL of a database for its owner, who is not a superuser.
-func newOwnedDatabase(t *testing.T, server *harness.PostgresServer, attributes string) string {
+func newOwnedDatabase(t testing.TB, server *harness.PostgresServer, attributes string) string {
 	harness.PostgresExec(t, server.URL("postgres"), "CREATE ROLE app LOGIN "+attributes)
 	harness.PostgresExec(t, server.URL("postgres"), "CREATE DATABASE bank OWNER app")
 	return strings.Replace(server.URL("bank"), "//postgres@", "//app@", 1)
 }
 
-func initializePgbench(t *testing.T, server *harness.PostgresServer, url string, args ...string) {
+func initializePgbench(t testing.TB, server *harness.PostgresServer, url string, args ...string) {
 	_, err := fleet.Run(t.Context(), server.Program("pgbench"), append(args, "--initialize", url)...)
 	fleettest.Must(t, err)
 }

@@ -36,7 +36,7 @@ type size struct {
 	reads int
 }
 
-func readNumber(t *testing.T, variable string, small int) int {
+func readNumber(t testing.TB, variable string, small int) int {
 	text := os.Getenv(variable)
 	if text == "" {
 		return small
@@ -59,6 +59,8 @@ func TestPgbenchStaysBalancedInAStorm(t *testing.T) {
 }
 
 // An ordinary role can't switch foreign keys off, so they check each write of the sync.
+//
+//tier:soak
 func TestPgbenchStaysBalancedWithForeignKeysInTheTargetInAStorm(t *testing.T) {
 	s := newStorm(t, 1)
 	s.bank = newPgbench(t, s.size, true)
@@ -69,6 +71,7 @@ func TestPgbenchStaysBalancedWithForeignKeysInTheTargetInAStorm(t *testing.T) {
 	s.run(planStrikes(s.strikes, afterRange+freeze))
 }
 
+//tier:soak
 func TestABankInMySQLStaysBalancedInAStorm(t *testing.T) {
 	s := newStorm(t, 1)
 	s.bank = newMySQLBank(t, s.size)
@@ -103,7 +106,7 @@ type bank interface {
 // table is a table of a bank, with the column that is summed, and the list of all columns at the end.
 type table struct{ name, amount, columns string }
 
-func postgresChecksum(t *testing.T, url string, of table) string {
+func postgresChecksum(t testing.TB, url string, of table) string {
 	return harness.PostgresValue[string](t, url, fmt.Sprintf(`SELECT count(*) || ' rows, sum ' ||
 		sum(('x' || left(encode(sha256(convert_to(concat_ws('|', %s), 'UTF8')), 'hex'), 8))::bit(32)::int8) FROM %s`, of.columns, of.name))
 }
@@ -130,9 +133,8 @@ type storm struct {
 // newStorm takes the number of branches for make test-all.
 func newStorm(t *testing.T, branches int) *storm {
 	t.Parallel()
-	s := &storm{size: readSize(t, branches), t: t, target: harness.StartPostgres(t), orders: t.TempDir()}
+	s := &storm{size: readSize(t, branches), t: t, fleet: fleettest.New(t, fleettest.Hooks), target: harness.StartPostgres(t), orders: t.TempDir()}
 	s.to = s.target.NewDatabase(t)
-	s.fleet = fleettest.New(t, fleettest.Hooks)
 	s.fleet.Env = []string{"MQB_HOOK_DIR=" + s.orders, "MQB_HOOK_FILE=" + s.hookLog()}
 	for _, node := range nodes {
 		fleettest.Must(t, s.fleet.Start(node))

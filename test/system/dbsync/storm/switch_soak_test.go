@@ -19,14 +19,29 @@ import (
 
 // bankOfSwitch is pgbench with two servers. Its clients end at their first error, and log each acknowledged commit.
 type bankOfSwitch struct {
-	t            *testing.T
+	t            testing.TB
 	pgbench, dir string
 	rate, runs   int
 }
 
-// The pause is the time between the last commit of the clients in one database and their first in the other.
-func TestASwitchPausesPgbenchBriefly(t *testing.T) {
-	rows := readNumber(t, "MQB_SWITCH_ROWS", 1_000_000)
+func TestASwitchPausesPgbenchBriefly(t *testing.T) { switchUnderPgbench(t, accountsPerBranch) }
+
+func BenchmarkPauseOfASwitch(b *testing.B) {
+	for b.Loop() {
+		pause := switchUnderPgbench(b, readNumber(b, "MQB_SWITCH_ROWS", 1_000_000))
+		b.ReportMetric(pause.Seconds(), "s/pause")
+		if pause >= 5*time.Second {
+			b.Errorf("a pause of %v is too long", pause)
+		}
+	}
+}
+
+// switchUnderPgbench switches there and back. A pause lasts from the last commit of the clients in one database to
+// their first in the other.
+func switchUnderPgbench(t testing.TB, rows int) (longestPause time.Duration) {
+	dir := t.TempDir()
+	harness.BuildPrograms(t, "", dir)
+
 	var servers [2]*harness.PostgresServer
 	var apps, syncs [2]string
 	for i := range servers {
@@ -37,8 +52,7 @@ func TestASwitchPausesPgbenchBriefly(t *testing.T) {
 	}
 
 	harness.PostgresExec(t, servers[0].URL("bank"), "GRANT SET ON PARAMETER session_replication_role TO mqb")
-	b := &bankOfSwitch{t: t, pgbench: servers[0].Program("pgbench"), dir: t.TempDir(), rate: readNumber(t, "MQB_SWITCH_RATE", 500)}
-	harness.BuildPrograms(t, "", b.dir)
+	b := &bankOfSwitch{t: t, pgbench: servers[0].Program("pgbench"), dir: dir, rate: readNumber(t, "MQB_SWITCH_RATE", 500)}
 	initializePgbench(t, servers[0], apps[0], "--foreign-keys", "--scale="+strconv.Itoa(max(1, rows/100_000)))
 	fleettest.Must(t, b.mqbctl("sync", syncs[0], syncs[1], "--schema", "full", "--set-replica-identity", "--drain").Wait())
 
@@ -51,9 +65,7 @@ func TestASwitchPausesPgbenchBriefly(t *testing.T) {
 	for i, way := range []string{"there", "back"} {
 		pause := commits[i+1][0].Sub(commits[i][len(commits[i])-1])
 		t.Logf("%d rows, %s: a pause of %.2f s; before it, %d commits with gaps of up to %.2f s", rows, way, pause.Seconds(), len(commits[i]), longestGap(commits[i]).Seconds())
-		if pause >= 5*time.Second {
-			t.Error("the pause is too long")
-		}
+		longestPause = max(longestPause, pause)
 	}
 
 	got := harness.PostgresValue[[]int](t, apps[0], `SELECT ARRAY[count(*), count(DISTINCT h), sum(delta) - (SELECT sum(abalance) FROM pgbench_accounts),
@@ -61,6 +73,8 @@ func TestASwitchPausesPgbenchBriefly(t *testing.T) {
 	if acked := len(slices.Concat(commits...)); !slices.Equal(got, []int{acked, acked, 0, 0, 0}) {
 		t.Errorf("after %d commits, the history has these rows, distinct rows and imbalances: %v", acked, got)
 	}
+
+	return longestPause
 }
 
 func (b *bankOfSwitch) mqbctl(args ...string) *harness.Process {
