@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak MySQL
 func TestMySQLKeepsTheContract(t *testing.T) {
 	onServers(t, func(t *testing.T, server *harness.MySQLAccess) {
 		dbtest.Run(t, func(t *testing.T) db.Target {

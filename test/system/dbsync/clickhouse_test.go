@@ -148,6 +148,8 @@ func TestClickHouseRefusesATableWithoutAKey(t *testing.T) {
 }
 
 // If the swap were repeated, each row would get the large value of the other.
+//
+//tier:soak
 func TestClickHouseSurvivesACrashAfterSwappedKeys(t *testing.T) {
 	p := postgresToClickHouse(t, `CREATE TABLE docs (id int PRIMARY KEY, name text, body text);
 		INSERT INTO docs VALUES (1, 'a', 'a' || `+toasted+`), (2, 'b', 'b' || `+toasted+`)`)

@@ -115,6 +115,7 @@ func (p *mongoPair) indexes(db *mongo.Database, collection string) (described []
 	return described
 }
 
+//tier:soak
 func TestMongoDocumentsArriveByteForByte(t *testing.T) {
 	p := newMongoPair(t)
 	p.command(`{"create": "kinds", "collation": {"locale": "en", "strength": 2}}`, `{"create": "clustered", "clusteredIndex": {"key": {"_id": 1}, "unique": true}}`,

@@ -146,6 +146,7 @@ func TestMySQLFullSchemaReplacesWhatDiffersAndSparesTheRest(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestMySQLComparisonSeesWhatAStatementLacks(t *testing.T) {
 	withinMySQL(t, func(t *testing.T, m *mysqlMove) {
 		const trigger = "CREATE TRIGGER %s BEFORE INSERT ON t FOR EACH ROW DO 1;"

@@ -221,6 +221,7 @@ func TestMySQLTargetShowsOnlyWholeTransactions(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLTargetCanTakeOverAfterTheFinishingSteps(t *testing.T) {
 	t.Parallel()
 	fromMySQL(t, false, func(t *testing.T, p *mysqlPair) {

@@ -30,6 +30,7 @@ func TestPostgresTablesWithForeignKeysAreTruncatedTogether(t *testing.T) {
 	p.catchUp("parent", "child")
 }
 
+//tier:soak
 func TestPostgresChildWaitsForAParentThatIsCopiedAgain(t *testing.T) {
 	t.Parallel()
 	p := newConstrainedPair(t, family, familyRows)
@@ -39,6 +40,7 @@ func TestPostgresChildWaitsForAParentThatIsCopiedAgain(t *testing.T) {
 	p.catchUp("parent", "child")
 }
 
+//tier:soak
 func TestPostgresCascadeIntoATableWithoutAKeyIsRefused(t *testing.T) {
 	t.Parallel()
 	p := newConstrainedPair(t, `CREATE TABLE parent (id int PRIMARY KEY);

@@ -20,6 +20,7 @@ const movingRows = `CREATE TYPE mood AS ENUM ('good'); CREATE TABLE t (id int PR
 	INSERT INTO t SELECT n, 'a' || n, 'b' || n, 'good', CASE WHEN n % 100 = 0 THEN n || ` + largeValue + ` END FROM generate_series(1, 2000) n;
 	DELETE FROM t WHERE id < 90`
 
+//tier:soak NULL_is_allowed|a_column_goes|names_swap
 func TestPostgresCopyEndsEqualWhateverHappensBetweenItsRanges(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -292,6 +293,7 @@ func TestPostgresCopyAppearsOnlyAfterTheRowsThatItHasFetched(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresNewTableLetsItsMigrationEnd(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE old (id int PRIMARY KEY)")

@@ -136,6 +136,7 @@ func TestPostgresFinishUpdatesTablesFromAnEarlierSchema(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresFinishComparesOnlyWhatIsSelected(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE SCHEMA s; CREATE SCHEMA other; CREATE TYPE other.unused AS ENUM (); CREATE TYPE s.mood AS ENUM ('calm'); CREATE TABLE other.t (id serial PRIMARY KEY);

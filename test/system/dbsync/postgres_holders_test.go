@@ -31,6 +31,7 @@ func TestASyncRefusesATableWhoseRowsAreElsewhere(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAChildTableIsSelectedOrExcluded(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE a (PRIMARY KEY (id)) INHERITS (t); INSERT INTO a VALUES (1)")

@@ -10,6 +10,7 @@ import (
 
 const stateSchemas = "SELECT string_agg(schemaname, ' ' ORDER BY schemaname) FROM pg_tables WHERE tablename = '__mqb_sync'"
 
+//tier:soak
 func TestASyncFindsItsStateAfterTheSearchPathHasChanged(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE SCHEMA postgres; CREATE TABLE postgres.t (id int PRIMARY KEY)")
@@ -28,6 +29,7 @@ func TestASyncFindsItsStateAfterTheSearchPathHasChanged(t *testing.T) {
 	p.wantInTarget(stateSchemas, "former")
 }
 
+//tier:soak
 func TestSearchPathsInURLsKeepSyncsOfOneNameApart(t *testing.T) {
 	t.Parallel()
 	first := newPostgresPair(t, "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)")

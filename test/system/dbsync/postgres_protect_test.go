@@ -17,6 +17,7 @@ func (p *pair) wantExposed(names string) {
 		WHERE oid >= 16384 AND relkind IN ('r', 'p', 'v') AND has_table_privilege('public', oid, 'SELECT') AND NOT relrowsecurity`, names)
 }
 
+//tier:soak
 func TestAMoveNeverShowsProtectedRows(t *testing.T) {
 	t.Parallel()
 	m := newFullMove(t, `CREATE TABLE open (id int PRIMARY KEY); CREATE TABLE later (id int PRIMARY KEY); GRANT SELECT ON open, later TO PUBLIC;

@@ -16,6 +16,8 @@ import (
 
 // The log has a commit before a synchronous standby confirms it, and snapshots see it only afterwards. This standby
 // stores the log, but never replays it.
+//
+//tier:soak
 func TestPostgresRecopyWaitsForACommitThatIsNotVisibleYet(t *testing.T) {
 	t.Parallel()
 	server := harness.StartPostgres(t)
@@ -143,6 +145,7 @@ func TestPostgresNewTableThatIsBeingLoadedWaitsAlone(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresTablesThatWereReplacedTogetherAppearTogether(t *testing.T) {
 	t.Parallel()
 	const tables = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO a VALUES (%[1]d); INSERT INTO b VALUES (%[1]d)"

@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-//tier:soak a_.*
+//tier:soak a_.*|NULL_.*|two_renames_.*
 func TestPostgresSchemaChangesAreFollowed(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -115,6 +115,7 @@ func TestPostgresOthersWaitForATableThatIsCopiedAgain(t *testing.T) {
 	p.wantInTarget("SELECT v FROM a", "3")
 }
 
+//tier:soak
 func TestPostgresIdleTablesAndEnumsAreFollowed(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE t (id int PRIMARY KEY, m mood); INSERT INTO t VALUES (1, 'sad'); CREATE TABLE log (n int); INSERT INTO log VALUES (1)")
@@ -148,6 +149,7 @@ func TestPostgresNewLabelNeedsNoCopy(t *testing.T) {
 	p.wantCopiesAgain(0)
 }
 
+//tier:soak
 func TestPostgresColumnThatIsNoLongerGeneratedGetsItsValues(t *testing.T) {
 	t.Parallel()
 	for name, before := range map[string]string{"at once": "SELECT", "after a change": "INSERT INTO t VALUES (2)"} {

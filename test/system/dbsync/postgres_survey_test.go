@@ -91,6 +91,7 @@ func TestPostgresLongBacklogIsCommittedInPartsDespiteANewColumn(t *testing.T) {
 	p.wantCopiesAgain(0)
 }
 
+//tier:soak
 func TestPostgresAttachedRowsArriveDespiteAWriterWithAnOlderID(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)")

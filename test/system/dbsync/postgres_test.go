@@ -229,6 +229,7 @@ func TestPostgresFrozenCopyHoldsNoLocksAfterATakeover(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPostgresRecopyKeepsViewsAndMendsRows(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE gone (id int PRIMARY KEY)")
@@ -332,6 +333,7 @@ func TestPostgresHugeTransactionIsOneCommit(t *testing.T) {
 	p.wantInTarget("SELECT count(*) || ' rows, several statements: ' || (count(DISTINCT cmin::text) > 1) FROM t", "20000 rows, several statements: true")
 }
 
+//tier:soak
 func TestPostgresBacklogOfUpdatesInRangesArrivesWhole(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, `CREATE TABLE t (id int PRIMARY KEY, n int, at timestamptz, filler text);

@@ -53,6 +53,7 @@ func startCluster(t *testing.T) (clients []*client.Client) {
 	return clients
 }
 
+//tier:soak
 func TestEachNodeTellsTheProgressOfAPostgresSync(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 500); ANALYZE t")

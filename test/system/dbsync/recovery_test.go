@@ -30,6 +30,7 @@ func (s crashingSession) Reveal(ctx context.Context, table db.Staged) error {
 	return errors.Join(s.Session.Reveal(ctx, table), errCrash)
 }
 
+//tier:soak
 func TestOthersWaitForATableThatAppearedJustBeforeACrash(t *testing.T) {
 	intoSQLTargets(t, []string{"MariaDB"}, func(t *testing.T, p *sqlTargetPair) {
 		p.change("CREATE TABLE a (id int PRIMARY KEY, v int); INSERT INTO a VALUES (1, 1)")

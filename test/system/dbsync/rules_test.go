@@ -192,6 +192,7 @@ func TestRulesFollowTheRenamesOfMySQL(t *testing.T) {
 	p.wantNoSecret()
 }
 
+//tier:soak
 func TestRulesHoldThroughCascades(t *testing.T) {
 	t.Parallel()
 	p := newMySQLPair(t, &harness.MariaDB(t).MySQLAccess, true)
@@ -208,6 +209,7 @@ func TestRulesHoldThroughCascades(t *testing.T) {
 	p.wantNoSecret()
 }
 
+//tier:soak
 func TestRulesThatHideTooLittleAreNamed(t *testing.T) {
 	t.Parallel()
 	const schema = `CREATE TABLE users (id int PRIMARY KEY, email text);

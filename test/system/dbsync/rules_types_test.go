@@ -154,7 +154,7 @@ func (p *pair) listPostgresIDs(url, from string) string {
 	return harness.PostgresValue[string](p.t, url, "SELECT coalesce(string_agg(id::text, ',' ORDER BY id), '') FROM "+from)
 }
 
-//tier:soak MariaDB
+//tier:soak
 func TestAFilterKeepsTheRowsThatSQLSelectsOrIsRefused(t *testing.T) {
 	t.Parallel()
 	t.Run("PostgreSQL", func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-//tier:soak (MariaDB|MySQL|MongoDB)_to_.*
+//tier:soak
 func TestSidesThatAreSwappedOrIdenticalAreRefused(t *testing.T) {
 	forSystems(t, func(t *testing.T, source, target string) {
 		a, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)
@@ -77,6 +77,7 @@ func TestSidesOfMongoAreSwappedBeforeAnythingIsPublished(t *testing.T) {
 	namedPair(t, "shop", b, a).wantWritesRefused("are swapped")
 }
 
+//tier:soak
 func TestSidesKeepARefusedTableAfterANewStart(t *testing.T) {
 	t.Parallel()
 	a, b := newTwoWayDatabase(t, "PostgreSQL"), newTwoWayDatabase(t, "PostgreSQL")
@@ -91,6 +92,7 @@ func TestSidesKeepARefusedTableAfterANewStart(t *testing.T) {
 	p.wantInTarget("SELECT id FROM t", "2")
 }
 
+//tier:soak
 func TestSidesMayBeTwoSchemasOfOneDatabase(t *testing.T) {
 	t.Parallel()
 	a := newTwoWayDatabase(t, "PostgreSQL")
@@ -157,7 +159,7 @@ func TestSidesOfAnotherMongoSetWithTheSameNameAreForeign(t *testing.T) {
 	p.wantForeign()
 }
 
-//tier:soak .*_to_(PostgreSQL|MariaDB|ClickHouse|MongoDB)
+//tier:soak
 func TestSidesKeepOneOwnerForEachTable(t *testing.T) {
 	forSystems(t, func(t *testing.T, source, target string) {
 		a, c, b := newTwoWayDatabase(t, source), newTwoWayDatabase(t, source), newTwoWayDatabase(t, target)

@@ -109,7 +109,7 @@ func (p *sqlTargetPair) wantEqual(table string, columns ...string) {
 	p.wantLines(query, harness.PostgresValue[[]string](p.t, p.SourceURL, "SELECT coalesce(array_agg(line), '{}') FROM ("+query+") lines")...)
 }
 
-//tier:soak MySQL
+//tier:soak
 func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 	columns := []struct{ typ, value, inMySQL, inSQLite string }{
 		{typ: "boolean", value: "true", inMySQL: "1", inSQLite: "1"},
@@ -176,6 +176,7 @@ func TestSQLTargetsGetTheValuesOfEachType(t *testing.T) {
 	})
 }
 
+//tier:soak MariaDB
 func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
 	intoSQLTargets(t, quickSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change("CREATE TABLE readings (id int PRIMARY KEY, level float8)")
@@ -190,7 +191,7 @@ func TestSQLTargetsStopAtAValueThatTheyCannotHold(t *testing.T) {
 	})
 }
 
-//tier:soak MySQL
+//tier:soak MariaDB|MySQL
 func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		p.change(`CREATE TABLE words (word text PRIMARY KEY, email varchar(20) NOT NULL UNIQUE, uses int, body text, old int NOT NULL);
@@ -219,7 +220,7 @@ func TestSQLTargetsFollowRowsAndSchemas(t *testing.T) {
 	})
 }
 
-//tier:soak MariaDB|MySQL
+//tier:soak
 func TestSQLTargetsKeepTheirOwnConstraints(t *testing.T) {
 	intoSQLTargets(t, allSQLTargets, func(t *testing.T, p *sqlTargetPair) {
 		const tables = `CREATE TABLE people (id int PRIMARY KEY, email varchar(20) UNIQUE, name varchar(20));

@@ -164,6 +164,7 @@ func TestClickHouseGetsDistantYearsAndNullForZeroDates(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestClickHouseThatClampsYearsGetsNone(t *testing.T) {
 	p := postgresToClickHouse(t, "CREATE TABLE t (id int PRIMARY KEY, d date, at timestamp); INSERT INTO t VALUES (1, '9999-01-01', NULL)")
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: p.server.Addr})

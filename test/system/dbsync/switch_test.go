@@ -21,7 +21,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-//tier:soak open_transactions|without_the_target|interrupted_and_dropped|refused_before_it_touches
+//tier:soak there_and_back|open_transactions|without_the_target|interrupted_and_dropped|refused_before_it_touches
 func TestSwitch(t *testing.T) {
 	t.Parallel()
 	mqbctl := newHookedCommand(t)

@@ -51,6 +51,7 @@ func (p *pair) wantRunToStopFor(texts ...string) []db.Problem {
 	return stop.Problems
 }
 
+//tier:soak
 func TestPostgresRunFindsWhatWasDoneToItsTables(t *testing.T) {
 	t.Parallel()
 	const split = "CREATE TABLE split (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE leaf PARTITION OF split DEFAULT;"

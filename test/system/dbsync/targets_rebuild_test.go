@@ -99,6 +99,7 @@ func TestSQLTargetsPrintStatementsThatWorkForUsersTables(t *testing.T) {
 	})
 }
 
+//tier:soak MariaDB
 func TestSQLTargetsDeleteTheRowsOfADroppedPartition(t *testing.T) {
 	intoSQLTargets(t, quickSQLTargets, func(_ *testing.T, p *sqlTargetPair) {
 		p.change(monthlyEvents)

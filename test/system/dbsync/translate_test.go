@@ -175,6 +175,7 @@ func TestTranslatedSchemaListsWhatItLacks(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestTranslatedZeroDatesStayNullable(t *testing.T) {
 	p := newTranslatedPair(t, sharedMariaDB, "")
 	p.Choices.ZeroDates = "null"
@@ -292,6 +293,7 @@ func TestIndexGivesItsNameToATable(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestEachIndexThatIsLeftOutIsNamed(t *testing.T) {
 	t.Parallel()
 	p := newMySQLPair(t, &harness.MySQL(t).MySQLAccess, true)

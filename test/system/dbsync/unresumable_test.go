@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 )
 
+//tier:soak
 func TestPostgresCopyIsUnresumableOnlyWithATableWithoutAKey(t *testing.T) {
 	t.Parallel()
 	for table, want := range map[string][]bool{

@@ -107,7 +107,7 @@ func listHistories(t *testing.T, source system, defaultSeeds string) (histories 
 	seeds, pattern := setting("SEEDS", ""), setting("FILES", "")
 	if seeds == "" && pattern == "" {
 		seeds, pattern = defaultSeeds, filepath.Join("testdata", string(source), "*.sql")
-		if source == postgres || source == mariadb {
+		if source == postgres18 || source == mariadb {
 			histories = append(histories, listSeeded(1, "both")...)
 		}
 	}

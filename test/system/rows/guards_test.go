@@ -9,6 +9,8 @@ import (
 )
 
 // A mirror must find its own rows again, whatever the output has made of the values that its filter compares.
+//
+//tier:soak
 func TestMirrorFindsItsRowsWithEachTypeOfValue(t *testing.T) {
 	h, source := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
 	source.execute(t, "CREATE TABLE "+h.name+` (id int PRIMARY KEY, word varchar(9) DEFAULT 'EU', odd varchar(9) DEFAULT 'é''\%', digits varchar(9) DEFAULT '01',

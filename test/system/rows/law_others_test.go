@@ -18,7 +18,7 @@ const reachesOthers = "even if other writers have stored them"
 //
 // A trigger keeps each version of the source's rows, so PostgreSQL also computes which keys a route may write.
 //
-//tier:soak 2|3
+//tier:soak
 func TestChangesSpareTheRowsOfOthers(t *testing.T) {
 	forEachSeed(t, func(t *testing.T, random *rand.Rand, stores []store, counts *tally) {
 		h := newHistory(random)
