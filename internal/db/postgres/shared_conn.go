@@ -24,8 +24,10 @@ func (c *SharedConn) Use(ctx context.Context, s *Side, operation string, run fun
 		}
 	}
 
-	if err = run(c.conn); err != nil {
-		CloseConn(c.conn) // it may be in the middle of a result
+	// After an error, the connection may be in the middle of a result. If ctx ends just after the answer has arrived,
+	// the query succeeds, but the driver's background reader may keep a timeout for the next one.
+	if err = run(c.conn); err != nil || ctx.Err() != nil {
+		CloseConn(c.conn)
 	}
 
 	return s.WrapError(operation, err)
