@@ -36,7 +36,7 @@ var artemisKind = ServerKind{
 	Prepare: func(_ string, s *Server) error { return secureArtemis(s, false) },
 	Command: func(program string, s *Server) Spec {
 		return Spec{Path: "java", Args: []string{
-			"-Xmx256m", "-XX:+UseSerialGC", noClassChecks, "-XX:TieredStopAtLevel=1", "-cp", program, "org.apache.activemq.artemis.core.server.embedded.Main", s.Dir,
+			"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", program, "org.apache.activemq.artemis.core.server.embedded.Main", s.Dir,
 		}}
 	},
 }

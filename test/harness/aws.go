@@ -39,7 +39,7 @@ messages-storage { enabled = %t, uri = "jdbc:h2:%s;WRITE_DELAY=0" }
 				panic(err)
 			}
 
-			return Spec{Path: "java", Args: []string{"-Xmx256m", "-XX:+UseSerialGC", noClassChecks, "-XX:TieredStopAtLevel=1", "-Dconfig.file=" + file, "-cp", program, "org.elasticmq.server.Main"}}
+			return Spec{Path: "java", Args: []string{"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dconfig.file=" + file, "-cp", program, "org.elasticmq.server.Main"}}
 		},
 	}
 }

@@ -157,7 +157,7 @@ func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
 
 	jvm := opts.JVM
 	if jvm == nil {
-		jvm = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", noClassChecks, "-Xshare:auto", "-Xms128m", "-Xmx384m"}
+		jvm = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xms128m", "-Xmx384m"}
 	}
 
 	if opts.Tokens != nil {

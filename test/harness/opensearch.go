@@ -72,7 +72,7 @@ func openSearchCommand(_ string, s *Server) Spec {
 	return Spec{
 		Path: "java", User: openSearchOwner,
 		Args: []string{
-			"-Xmx300m", "-XX:+UseSerialGC", noClassChecks, "-XX:TieredStopAtLevel=1", "-Djava.security.manager=allow", "-Dlog4j2.disable.jmx=true",
+			"-Xmx300m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.security.manager=allow", "-Dlog4j2.disable.jmx=true",
 			"-Djava.io.tmpdir=" + s.Dir + "/tmp", "-Dopensearch.path.home=" + s.Dir, "-Dopensearch.path.conf=" + s.Dir + "/config",
 			"-Dopensearch.distribution.type=tar", "-cp", s.Dir + "/lib/*", "org.opensearch.bootstrap.OpenSearch",
 		},

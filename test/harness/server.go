@@ -150,9 +150,6 @@ func goBuild(module string, args ...string) error {
 	return runQuietly(cmd)
 }
 
-// noClassChecks shortens the start of a server in Java.
-const noClassChecks = "-XX:-BytecodeVerificationRemote"
-
 // JavaClasspath downloads the jars that test/servers/<name>/pom.xml pins, and returns their
 // classpath.
 func JavaClasspath(t testing.TB, name, version string) string {
