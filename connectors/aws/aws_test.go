@@ -25,6 +25,14 @@ import (
 	"github.com/mqbridge/mqb/test/storm"
 )
 
+func TestMain(m *testing.M) {
+	storm.Main()
+	harness.Main(m)
+}
+
+// with adds keys to an endpoint.
+func with(endpoint, keys string) string { return strings.TrimSuffix(endpoint, "}") + ", " + keys + "}" }
+
 // queue is a queue that belongs to a single test.
 type queue struct {
 	*testing.T

@@ -21,6 +21,11 @@ import (
 	"github.com/mqbridge/mqb/test/storm"
 )
 
+func TestMain(m *testing.M) {
+	storm.Main()
+	harness.Main(m)
+}
+
 // blocked is longer than a round trip on a busy machine.
 const blocked = 200 * time.Millisecond
 

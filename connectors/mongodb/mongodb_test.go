@@ -1,3 +1,5 @@
+//go:build servers
+
 package mongodb_test
 
 import (
@@ -92,3 +94,10 @@ func addUnique(t *testing.T, coll *mongo.Collection) {
 }
 
 func takenPayload(i int) []byte { return fmt.Appendf(nil, `{"id":%d,"text":"x","taken":1}`, i) }
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

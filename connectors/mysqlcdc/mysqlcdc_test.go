@@ -21,6 +21,15 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
+// server is a MySQL or MariaDB server.
+type server interface {
+	NewDatabase(t testing.TB) string
+	UserURL(t testing.TB, db string, rights harness.MySQLRights) string
+	Connect(t testing.TB, db string) *sql.Conn
+}
+
 // onBoth runs a test with MariaDB and with MySQL.
 func onBoth(t *testing.T, test func(t *testing.T, server server)) {
 	t.Run("MariaDB", func(t *testing.T) { test(t, harness.MariaDB(t)) })

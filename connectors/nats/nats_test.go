@@ -1,12 +1,16 @@
+//go:build servers
+
 package nats_test
 
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	natsgo "github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -128,4 +132,34 @@ func newSink(t *testing.T, keys string, args ...any) connectors.Sink {
 
 	t.Cleanup(func() { _ = sink.Close() })
 	return sink
+}
+
+type publisher struct {
+	t       *testing.T
+	conn    *natsgo.Conn
+	subject string
+
+	mu      sync.Mutex
+	started bool
+	waiting [][]byte
+}
+
+// messages returns what the stream holds, oldest first.
+func (s *testStream) messages(t *testing.T) (out []*jetstream.RawStreamMsg) {
+	t.Helper()
+	info, err := s.Info(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for seq := max(1, info.State.FirstSeq); seq <= info.State.LastSeq; seq++ {
+		msg, err := s.GetMsg(t.Context(), seq)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		out = append(out, msg)
+	}
+
+	return out
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package objectstore
 
 import (
@@ -11,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
 )
 
 type storeTests = map[string]func(*testing.T, testStore)
@@ -142,4 +145,20 @@ func testLargeUpload(t *testing.T, store testStore) {
 	if found, err := p.head(t.Context(), "a b/c%2F+"); found.Metadata[metaPromise] != "Id-1" {
 		t.Errorf("%+v, %v", found, err)
 	}
+}
+
+func TestStoreS3(t *testing.T) { runStoreSuite(t, startS3Store(t), remoteTests) }
+func TestStoreGCS(t *testing.T) {
+	store := startGCSStore(t)
+	t.Run("one write a second", func(t *testing.T) { testOneWriteASecond(t, store) })
+
+	// The emulator has no limit, and each probe would wait for a second.
+	period := rest.RatePeriod
+	t.Cleanup(func() { rest.RatePeriod = period })
+	rest.RatePeriod = 0
+
+	runStoreSuite(t, store, remoteTests, cloudTests, gcsTests)
+}
+func TestStoreAzure(t *testing.T) {
+	runStoreSuite(t, startAzureStore(t), remoteTests, cloudTests, azureTests)
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 // database is an empty database with a slot of its own, and the publication p for all tables.
 type database struct {
 	url, slot string

@@ -46,6 +46,7 @@ func commit(p *runs.Partition, writer connectors.Writer) {
 	writer.(connectors.CommitObserver).Committed(p.Timeout())
 }
 
+//tier:all
 func TestTheNextRunResumesAfterTheLastCommittedRecord(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "queue")
@@ -69,6 +70,7 @@ func TestTheNextRunResumesAfterTheLastCommittedRecord(t *testing.T) {
 	}
 }
 
+//tier:all
 func TestAReaderOwnsOnlyTheStateOfItsInput(t *testing.T) {
 	t.Parallel()
 	p, own := runs.NewPartition(t), runs.Sink(t, "reader: {file: {path: a}}")
@@ -124,6 +126,8 @@ func (*connection) Close() error                                     { return ni
 
 // Hazard: each connection numbers its messages from the start, so an old position acknowledges
 // messages that were only read ahead.
+//
+//tier:all
 func TestANewConnectionAcknowledgesNothingThatNoCallerGot(t *testing.T) {
 	t.Parallel()
 	queue := &flakyQueue{}

@@ -1,3 +1,5 @@
+//go:build servers
+
 package redisstreams_test
 
 import (

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/redis/rueidis"
+	"go.uber.org/goleak"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -27,6 +28,15 @@ import (
 	"github.com/mqbridge/mqb/test/runs"
 	"github.com/mqbridge/mqb/test/storm"
 )
+
+func TestMain(m *testing.M) {
+	storm.Main()
+	// After Close, the library's cluster client may still sleep for a few seconds before it notices.
+	harness.Main(m,
+		goleak.IgnoreAnyFunction("github.com/redis/rueidis.(*call).DelayDo.func1"),
+		goleak.IgnoreAnyFunction("github.com/redis/rueidis.(*clusterClient)._refresh.func2"),
+		goleak.IgnoreAnyFunction("github.com/redis/rueidis.(*clusterClient).redirectOrNew.func1"))
+}
 
 // streams numbers the streams of all tests, which share a server.
 var streams atomic.Int64

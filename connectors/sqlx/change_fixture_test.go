@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -30,7 +32,7 @@ type mirror struct {
 func eachMirror(t *testing.T, test func(t *testing.T, db mirror)) {
 	t.Parallel()
 	for _, system := range []string{"PostgreSQL", "MySQL", "MariaDB", "SQLite"} {
-		harness.RunCase(t, system, func(t *testing.T) {
+		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			test(t, newMirror(t, system))
 		})

@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -14,7 +16,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 func applying(settings changes.ApplySettings) sqlx.Config {
@@ -22,7 +23,6 @@ func applying(settings changes.ApplySettings) sqlx.Config {
 }
 
 func TestChangesAreApplied(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, big text NOT NULL, note text)")
 		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
@@ -47,7 +47,6 @@ func TestChangesAreApplied(t *testing.T) {
 }
 
 func TestWithoutAKeyEachChangeIsANewRow(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int, n int)")
 		db.start(sqlx.Config{}).apply(t, newFeed("id", "n").insert(`{"id":1,"n":1}`).remove(`{"id":2,"n":null}`).truncate())
@@ -56,7 +55,6 @@ func TestWithoutAKeyEachChangeIsANewRow(t *testing.T) {
 }
 
 func TestDeletesCanBeMarkedOrIgnored(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL, gone boolean)")
 		const columns = "id, n, CASE WHEN gone THEN 'gone' WHEN NOT gone THEN 'here' END"
@@ -80,7 +78,6 @@ func TestDeletesCanBeMarkedOrIgnored(t *testing.T) {
 }
 
 func TestAChangeThatCannotBeAppliedIsABadRecord(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (mail varchar(20) PRIMARY KEY, n int CHECK (n < 100), big text)")
 		r, f := db.start(sqlx.Config{}, "mail"), newFeed("id", "mail", "n", "big")
@@ -105,7 +102,6 @@ func TestAChangeThatCannotBeAppliedIsABadRecord(t *testing.T) {
 }
 
 func TestSwappedKeysKeepTheirRows(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (seat int PRIMARY KEY, id int UNIQUE, note text, price double precision)")
 		db.exec("INSERT INTO t VALUES (1, 10, 'it''s', 0.1), (2, 20, 'two', 1e-7), (3, 30, NULL, 3)")
@@ -136,7 +132,6 @@ func TestSwappedKeysKeepTheirRows(t *testing.T) {
 }
 
 func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		columns, values := "b blob, bits bit(9), f float, j json, at datetime(6)", `x'00ff275c', b'100100111', 0.12345679, '{"a": "\\\\"}', '2024-01-31 12:00:00.000001'`
 		same := "CONCAT(HEX(b), bits + 0, f + 0e0, j, at)"
@@ -164,7 +159,6 @@ func TestASwappedRowKeepsValuesOfAllTypes(t *testing.T) {
 }
 
 func TestChangesThroughABroker(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (tenant int, id int, n int, big text NOT NULL, PRIMARY KEY (tenant, id))")
 		r, f := db.start(applying(changes.ApplySettings{Operation: "postgres.operation"}), "id", "tenant"), newFeed()
@@ -203,7 +197,6 @@ func TestChangesWithoutTheSettingOperationGetOneWarning(t *testing.T) {
 
 // The model is a map. Long runs of upserts, both formats of COPY and a second unique index take different paths.
 func TestRandomChangesGiveTheTableOfTheSource(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL UNIQUE, big text NOT NULL)")
 		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
@@ -258,7 +251,6 @@ func TestRandomChangesGiveTheTableOfTheSource(t *testing.T) {
 }
 
 func TestALoadAppliesChanges(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, big text)")
 		db.exec("INSERT INTO t VALUES (1, 'a'), (2, 'b')")
@@ -278,7 +270,6 @@ func TestALoadAppliesChanges(t *testing.T) {
 }
 
 func TestARepeatedDeleteIsCoveredByTheInbox(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY)")
 		cfg := applying(changes.ApplySettings{Operation: "op"})
@@ -298,7 +289,6 @@ func TestARepeatedDeleteIsCoveredByTheInbox(t *testing.T) {
 }
 
 func TestTheFirstChangesCreateTheTable(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		cfg := applying(changes.ApplySettings{OnDelete: "mark", DeletedColumn: "gone"})
 		cfg.AutoCreateTable = true
@@ -342,4 +332,99 @@ func TestARowMayOmitAll63ColumnsWithADefault(t *testing.T) {
 	db.exec("CREATE TABLE t (" + columns + ")")
 	commitAll(t, db.start(sqlx.Config{}), `{"id":1}`)
 	db.expect("id, c62", "1|7")
+}
+
+func TestChangesAndCopiesShareATransaction(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "PostgreSQL")
+	db.exec("CREATE TABLE t (id numeric PRIMARY KEY, v text, b bytea)") // numeric: rows in text form
+	r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "v", "b")
+	for round := range 2 {
+		for id := range 300 {
+			f.insert(fmt.Sprintf(`{"id":%d}`, 300*round+id))
+		}
+
+		for id := range 300 {
+			f.remove(fmt.Sprintf(`{"id":%d}`, 300*round+id))
+		}
+	}
+
+	r.apply(t, f.insert(`{"id":1,"v":"\\N\t\n\\","b":"\\"}`).insert(`{"id":2,"v":"","b":null}`))
+	db.expect("id, v, b", "1|\\N\t\n\\|\\x5c 2||-")
+}
+
+func TestChangesNeedFewRoundTrips(t *testing.T) {
+	t.Parallel()
+	for _, system := range []string{"PostgreSQL", "MariaDB"} {
+		db := newMirror(t, system)
+		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int, big text)")
+		proxy := newProxy(t, db.url)
+		db.url = proxy.url
+		r, f := db.start(sqlx.Config{}, "id"), newFeed("id", "n", "big")
+		for id := range 300 {
+			f.insert(fmt.Sprintf(`{"id":%d,"n":1,"big":"x"}`, id)).update(fmt.Sprintf(`{"id":%d,"n":2}`, id)).unchanged("big")
+			f.remove(fmt.Sprintf(`{"id":%d}`, id-1))
+		}
+
+		before := proxy.requests.Load()
+		r.apply(t, f)
+		if n := proxy.requests.Load() - before; n > 50 {
+			t.Errorf("%s: %d requests for 900 changes", system, n)
+		}
+
+		db.expect("id, n, big", "299|2|x")
+	}
+}
+
+func TestAnIdentityColumnKeepsTheValueOfTheSource(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "PostgreSQL")
+	db.exec("CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int, big text)")
+	commitAll(t, db.start(sqlx.Config{}), `{"id":7,"big":"a"}`, `{"id":null,"big":"b"}`)
+
+	r := start(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto", Key: []string{"id"}}, 2)
+	commitAll(t, r, `{"id":8,"big":"c"}`, `{"id":1,"big":"d"}`)
+	f := newFeed("id", "n", "big").update(`{"id":70,"n":1}`).unchanged("big").before("id", "7")
+	r.apply(t, f.update(`{"id":8}`).unchanged("n").unchanged("big"))
+	db.expect("id, n, big", "1|-|d 8|-|c 70|1|a")
+}
+
+// ON DUPLICATE KEY UPDATE would change the row that any unique index finds.
+func TestAnUpsertNeverUpdatesTheRowOfAnotherKey(t *testing.T) {
+	t.Parallel()
+	for _, system := range []string{"MySQL", "MariaDB"} {
+		for _, id := range []string{"id int AUTO_INCREMENT PRIMARY KEY", "id int UNIQUE"} {
+			db := newMirror(t, system)
+			db.exec("CREATE TABLE t (" + id + ", mail varchar(20) UNIQUE, name text)")
+			db.exec("INSERT INTO t VALUES (1, 'a', 'Ann')")
+			f := newFeed().brokered(`{"id":1,"mail":"b","name":"Bob"}`).brokered(`{"id":2,"mail":"c","name":"Cy"}`).brokered(`{"id":2,"mail":"c","name":"Cyd"}`)
+			db.start(sqlx.Config{}, "mail").apply(t, f, "Duplicate entry '1'")
+			db.expect("id, mail, name", "1|a|Ann 2|c|Cyd")
+		}
+	}
+}
+
+func TestAKeyMayHaveAnIndexOnItsBeginning(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "MariaDB")
+	db.exec("CREATE TABLE t (path text, n int, PRIMARY KEY (path(3)))")
+	f := newFeed("path", "n").insert(`{"path":"abcd","n":1}`).update(`{"path":"abcd","n":2}`).insert(`{"path":"abcx","n":3}`)
+	db.start(sqlx.Config{}, "path").apply(t, f.remove(`{"path":"abcy"}`), "Duplicate entry")
+	db.expect("path, n", "abcd|2")
+}
+
+// MariaDB compares '12abc' with a number as 12, and a DELETE only warns about it.
+func TestADeleteWithATextAsItsKeyKeepsTheRowsOfOtherKeys(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "MariaDB")
+	db.exec("CREATE TABLE t (id int PRIMARY KEY)")
+	db.exec("INSERT INTO t VALUES (0), (7), (12)")
+
+	f := newFeed("id").remove(`{"id":"12abc"}`).remove(`{"id":""}`).remove(`{"id":"7"}`)
+	refusals, err := db.start(sqlx.Config{}, "id").commitGood(t.Context(), f.Batch)
+	if len(refusals) != 2 || err != nil {
+		t.Errorf("refused %q: %v", refusals, err)
+	}
+
+	db.expect("id", "0 12")
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -67,7 +69,6 @@ func (d testDatabase) expect(t testing.TB, query, want string) {
 }
 
 func TestLiteralSink(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	const object = `'{"id":', id, ',"text":"', text, '"}'`
 	systems := maps.Clone(databases)
@@ -108,7 +109,7 @@ func TestLiteralSink(t *testing.T) {
 				sqlx.Config{Table: "t"}, "payload",
 			},
 		} {
-			harness.RunCase(t, system+" "+name, func(t *testing.T) {
+			t.Run(system+" "+name, func(t *testing.T) {
 				t.Parallel()
 				sinktest.Run(t, sinktest.Harness{New: func(t *testing.T) *sinktest.Subject {
 					db := newDatabase(t)
@@ -183,5 +184,30 @@ func lockRecord(t *testing.T, conn *sql.Conn) (string, func(string)) {
 	return session, func(key string) {
 		harness.MariaDBExec(t, conn, "BEGIN")
 		harness.MariaDBExec(t, conn, "SELECT 1 FROM mqb_checkpoints WHERE `key` = ? FOR UPDATE", key)
+	}
+}
+
+func TestUsernameAndPasswordReplaceThoseOfTheURL(t *testing.T) {
+	t.Parallel()
+	const user, password = "key@user", "p@ss/w:rd?#%"
+	server := harness.MariaDB(t)
+	name := server.NewDatabase(t)
+	conn := server.Connect(t, name)
+	for _, statement := range []string{
+		"CREATE TABLE t (payload text)", "CREATE OR REPLACE USER '" + user + "' IDENTIFIED BY '" + password + "'", "GRANT ALL ON " + name + ".* TO '" + user + "'",
+	} {
+		harness.MariaDBExec(t, conn, statement)
+	}
+
+	sink := newSink(t, sqlx.Config{URL: server.URL(name), Table: "t", Username: user, Password: password})
+	defer sink.Close()
+	if err := sink.Check(t.Context()); err != nil {
+		t.Errorf("with the right password: %v", err)
+	}
+
+	refused := newSink(t, sqlx.Config{URL: server.URL(name), Table: "t", Password: password})
+	defer refused.Close()
+	if err := refused.Check(t.Context()); err == nil || strings.Contains(err.Error(), "w:rd") {
+		t.Errorf("with the user of the URL and another password: %v", err)
 	}
 }

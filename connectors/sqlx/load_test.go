@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -81,7 +83,6 @@ func (r *run) endLoad(ctx context.Context) error {
 }
 
 func TestReadersSeeALoadAtOnce(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	const summary = "SELECT CONCAT(count(*), ' ', sum(id), ' ', min(v))"
 	for system, newDatabase := range loadDatabases(t) {
@@ -94,7 +95,7 @@ func TestReadersSeeALoadAtOnce(t *testing.T) {
 			"replace through query":  {sqlx.Config{LoadMode: "replace", InsertQuery: "INSERT INTO t (id, v) VALUES (${payload:id}, ${payload:v})"}, "5999 18002334 2"},
 			"atomic_append by a key": {sqlx.Config{LoadMode: "atomic_append", Table: "t", Columns: "auto", Key: []string{"id"}}, "6000 18002334 1"},
 		} {
-			harness.RunCase(t, system+" "+name, func(t *testing.T) {
+			t.Run(system+" "+name, func(t *testing.T) {
 				t.Parallel()
 				db := newDatabase(t)
 				db.exec("CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 666), v int)")
@@ -126,10 +127,9 @@ func TestReadersSeeALoadAtOnce(t *testing.T) {
 
 // A load into a staging table and the statement that merges it are one transaction.
 func TestStatementsBeforeAndAfterALoadArePartOfIt(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for system, newDatabase := range loadDatabases(t) {
-		harness.RunCase(t, system, func(t *testing.T) {
+		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			db := newDatabase(t)
 			db.exec("CREATE TABLE staging (id int)")
@@ -164,10 +164,9 @@ func TestStatementsBeforeAndAfterALoadArePartOfIt(t *testing.T) {
 }
 
 func TestALoadWithoutRowsLeavesTheTableAndMovesThePosition(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for system, newDatabase := range loadDatabases(t) {
-		harness.RunCase(t, system, func(t *testing.T) {
+		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			db := newDatabase(t)
 			db.exec("CREATE TABLE t (id int)")
@@ -211,4 +210,82 @@ func TestALoadIntoTheFileOfItsInputIsRefused(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "write to another file") {
 		t.Errorf("%v", err)
 	}
+}
+
+// The first owner stops in the middle of its load, and its session stays. When it wakes, it
+// must not commit what the next owner has loaded as well.
+func TestAnOwnerThatWakesInItsLoadIsFenced(t *testing.T) {
+	t.Parallel()
+	for system, newDatabase := range loadDatabases(t) {
+		if system == "SQLite" {
+			continue // its lock keeps the next owner out, see TestOwnerKilledInATransactionOfSQLiteLeavesNothing
+		}
+
+		t.Run(system, func(t *testing.T) {
+			t.Parallel()
+			db := newDatabase(t)
+			db.exec("CREATE TABLE t (id int)")
+			db.exec("INSERT INTO t VALUES (-1)")
+			cfg := sqlx.Config{URL: db.url, Table: "t", Columns: "auto", LoadMode: "replace"}
+			old := start(t, cfg, 1)
+			if _, err := old.add(t.Context(), batchOf(1000, ids(0))); err != nil {
+				t.Fatal(err)
+			}
+
+			next := start(t, cfg, 2)
+			if _, err := next.add(t.Context(), batchOf(1000, ids(0))); err != nil {
+				t.Fatalf("the successor: %v", err)
+			}
+
+			if err := old.endLoad(t.Context()); connectors.Classify(err) != connectors.ClassFenced {
+				t.Errorf("the woken owner: class %s: %v", connectors.Classify(err), err)
+			}
+
+			if err := next.endLoad(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+
+			if got := db.value("SELECT count(*) FROM t"); got != "1000" {
+				t.Errorf("%s rows, want 1000", got)
+			}
+		})
+	}
+}
+
+// MySQL ends the whole transaction when it finds a deadlock. The rows after it must not be
+// committed on their own.
+func TestADeadlockEndsTheLoad(t *testing.T) {
+	t.Parallel()
+	db := databases["MariaDB"](t)
+	db.exec(t, "CREATE TABLE t (id int PRIMARY KEY, v int)")
+	db.exec(t, "INSERT INTO t VALUES (1, 0), (2, 0)")
+	r := start(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto", Key: []string{"id"}, LoadMode: "atomic_append"}, 1)
+	if _, err := r.add(t.Context(), batchOf(1, func(int) string { return `{"id":1,"v":1}` })); err != nil {
+		t.Fatal(err)
+	}
+
+	// The other transaction has changed more rows, so the server gives up the load.
+	other := db.open(t)
+	harness.MariaDBExec(t, other, "START TRANSACTION")
+	harness.MariaDBExec(t, other, "INSERT INTO t SELECT seq, 0 FROM seq_10_to_5000")
+	harness.MariaDBExec(t, other, "UPDATE t SET v = 7 WHERE id = 2")
+	waiting := make(chan error, 1)
+	go func() {
+		_, err := other.ExecContext(context.Background(), "UPDATE t SET v = 7 WHERE id = 1")
+		waiting <- err
+	}()
+	if _, err := r.add(t.Context(), batchOf(1, func(int) string { return `{"id":2,"v":1}` })); connectors.Classify(err) != connectors.ClassRetryable {
+		t.Errorf("class %s: %v", connectors.Classify(err), err)
+	}
+
+	if err := <-waiting; err != nil {
+		t.Fatal(err)
+	}
+
+	harness.MariaDBExec(t, other, "COMMIT")
+	if _, err := r.add(t.Context(), batchOf(1, func(int) string { return `{"id":3,"v":1}` })); err == nil {
+		t.Error("the load goes on without its first rows")
+	}
+
+	db.expect(t, "SELECT count(*) FROM t WHERE v = 1", "0")
 }

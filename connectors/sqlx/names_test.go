@@ -1,14 +1,14 @@
+//go:build servers
+
 package sqlx_test
 
 import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestNamesMayDifferInCaseAndSpaces(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, first_name text)")
 		f := newFeed().brokered(`{"ID":1,"First Name":"Ann"}`).brokered(`{"id":2," first_name":"Bob"}`)
@@ -20,7 +20,6 @@ func TestNamesMayDifferInCaseAndSpaces(t *testing.T) {
 }
 
 func TestRecordsWithoutAColumnReplaceNothing(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int, name text)")
 		db.exec("INSERT INTO t VALUES (1, 'old')")
@@ -28,4 +27,12 @@ func TestRecordsWithoutAColumnReplaceNothing(t *testing.T) {
 		r.apply(t, newFeed().brokered(`{"Sales in March":"id"}`), "no field has a column")
 		db.expect("id, name", "1|old")
 	})
+}
+
+func TestASimilarNameMatchesNeitherOfTwoColumns(t *testing.T) {
+	t.Parallel()
+	db := newMirror(t, "PostgreSQL")
+	db.exec(`CREATE TABLE t (name text, "Name" text)`)
+	db.start(sqlx.Config{}).apply(t, newFeed().brokered(`{"NAME":"a"}`).brokered(`{"Name":"b"}`), "no field has a column")
+	db.expect(`name, "Name"`, "-|b")
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx
 
 import (
@@ -114,14 +116,13 @@ func (o *testOutbox) expectDepth(want int64) {
 }
 
 func TestSharedOutbox(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	t.Parallel()
 	for name, newURL := range map[string]func(t *testing.T) string{
 		"SQLite":     func(t *testing.T) string { return "sqlite://" + filepath.Join(t.TempDir(), "o.db") + "?mode=rwc" },
 		"PostgreSQL": func(t *testing.T) string { return harness.Postgres(t).NewDatabase(t) },
 		"MariaDB":    func(t *testing.T) string { return harness.MariaDB(t).URL(harness.MariaDB(t).NewDatabase(t)) },
 	} {
-		harness.RunCase(t, name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			url := newURL(t)
 			t.Run("fence", func(t *testing.T) { testOutboxFence(openTestOutbox(t, url, "fence")) })

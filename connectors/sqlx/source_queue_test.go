@@ -1,7 +1,11 @@
+//go:build servers
+
 package sqlx_test
 
 import (
 	"fmt"
+	"log/slog"
+	"sort"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +14,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/sourcetest"
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -55,9 +61,8 @@ func (db *sourceDatabase) enqueue(t *testing.T, from, n int) {
 func jobOf(i int) []byte { return fmt.Appendf(nil, "job %d %s", i, strings.Repeat("x", 500)) }
 
 func TestQueueTableAsSource(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	for _, name := range databaseNames {
-		harness.RunCase(t, name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			sourcetest.Run(t, sourcetest.Harness{
 				Records: 30, Blocked: 300 * time.Millisecond,
@@ -80,9 +85,8 @@ func TestQueueTableAsSource(t *testing.T) {
 // closes.
 // An output and an input of mq-bridge share a table that neither of them describes.
 func TestOutputCreatesTheQueueThatAnInputReads(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	for _, name := range databaseNames {
-		harness.RunCase(t, name, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			db := newQueueTable(t, name)
 			db.exec(t, "DROP TABLE jobs")
 			cfg := sqlx.Config{URL: db.url, Table: "jobs", AutoCreateTable: true}
@@ -103,5 +107,70 @@ func TestOutputCreatesTheQueueThatAnInputReads(t *testing.T) {
 				t.Errorf("%d free jobs, %v", free, err)
 			}
 		})
+	}
+}
+
+func TestQueueTableGivesEachRowToOneConsumer(t *testing.T) {
+	for _, name := range databaseNames {
+		db := newQueueTable(t, name)
+		for _, deletes := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s, delete_after_read: %v", name, deletes), func(t *testing.T) {
+				db.exec(t, "DELETE FROM jobs")
+				db.enqueue(t, 0, 300)
+				source := newSource(t, db.url, fmt.Sprintf("table: jobs, delete_after_read: %v", deletes))
+				open := func(epoch uint64) connectors.Reader {
+					reader, err := source.Open(t.Context(), connectors.Claim{
+						Epoch: epoch, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.DiscardHandler),
+						Spec: &route.Spec{Name: "orders", BatchSize: 256, MaxRecordBytes: 1 << 20, ExitOnEmpty: true},
+					})
+					if err != nil {
+						t.Fatal(err)
+					}
+
+					return reader
+				}
+				var got []string
+				read := func(reader connectors.Reader, settle bool) (n int) {
+					batch, err := reader.Read(t.Context())
+					if err != nil {
+						t.Fatal(err)
+					}
+
+					if settle {
+						for i := range batch.Len() {
+							got = append(got, string(batch.Payload(i)))
+						}
+
+						if err := reader.Settle(t.Context(), batch.End); err != nil {
+							t.Fatal(err)
+						}
+					}
+
+					return batch.Len()
+				}
+
+				first, second := open(1), open(2)
+				taken := read(first, true)
+				read(second, false)
+				_ = second.Close() // its rows return
+				third := open(3)
+				for len(got) < 300 {
+					read(third, true)
+				}
+
+				_, _ = first.Close(), third.Close()
+				sort.Strings(got)
+				for i := range got[1:] {
+					if got[i] == got[i+1] {
+						t.Fatalf("%.10s came twice (the first consumer had %d)", got[i], taken)
+					}
+				}
+
+				left := 0
+				if err := db.QueryRowContext(t.Context(), "SELECT count(*) FROM jobs").Scan(&left); err != nil || (left == 0) != deletes {
+					t.Errorf("%d rows are left: %v", left, err)
+				}
+			})
+		}
 	}
 }

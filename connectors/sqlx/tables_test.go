@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -14,7 +16,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/loop"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 // startTables opens an output for the tables that the metadata names.
@@ -47,7 +48,6 @@ func (db mirror) viewTotals(names ...string) {
 }
 
 func TestATemplateWritesAllTablesOrNone(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE b (b_id int PRIMARY KEY, v int CHECK (v >= 0))")
 		cfg, f := sqlx.Config{AutoCreateTable: true}, newFeed()
@@ -89,7 +89,6 @@ func TestATemplateWritesAllTablesOrNone(t *testing.T) {
 }
 
 func TestATemplateSatisfiesForeignKeys(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE a (a_id int PRIMARY KEY, v int)")
 		db.exec("CREATE TABLE b (b_id int PRIMARY KEY, v int, FOREIGN KEY (v) REFERENCES a (a_id))")
@@ -109,7 +108,6 @@ func TestATemplateSatisfiesForeignKeys(t *testing.T) {
 }
 
 func TestATemplateGivesOnlySafeNames(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (t_id int PRIMARY KEY, v int)")
 		r, f := db.startTables(sqlx.Config{MaxDestinations: 1}, 1), newFeed()
@@ -155,7 +153,6 @@ func TestNewTablesNeverMerge(t *testing.T) {
 
 // A session of PostgreSQL has temporary tables for only a few targets.
 func TestATemplateFillsManyTablesAtOnce(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		names := strings.Fields("a b c d e f g h i")
 		r, f := db.startTables(sqlx.Config{AutoCreateTable: true}, 1), newFeed()
@@ -176,7 +173,6 @@ func TestATemplateFillsManyTablesAtOnce(t *testing.T) {
 }
 
 func TestATemplateEvolvesEachTable(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
 	eachMirror(t, func(t *testing.T, db mirror) {
 		cfg := sqlx.Config{URL: db.ownerURL, Table: "${metadata:postgres.table}", Columns: "auto", Key: []string{"id"}, AutoCreateTable: true, OnSchemaChange: "evolve"}
 		r, f := start(t, cfg, 1), newFeed()

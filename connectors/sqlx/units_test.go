@@ -1,3 +1,5 @@
+//go:build servers
+
 package sqlx_test
 
 import (
@@ -6,12 +8,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestNumbersWithUnitsReachTimeColumns(t *testing.T) {
-	harness.LocalCases(t, "SQLite")
-
 	rows := func() *feed {
 		rows := plainEvents(`{"id":1,"took":90000,"day":19000}`)
 		rows.DescribeAll(&message.Table{System: message.SystemParquet, Columns: []message.Column{

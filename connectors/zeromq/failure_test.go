@@ -1,3 +1,5 @@
+//go:build servers
+
 package zeromq_test
 
 import (
@@ -13,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
+	"github.com/mqbridge/mqb/test/storm"
 )
 
 // dialAs connects as a socket of this kind, and sends frames.
@@ -91,4 +94,37 @@ func TestAFullPeerIsNamedAndTakesTheRestLater(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Error(err)
 	}
+}
+
+// ZeroMQ has no server, so the peers on both sides restart.
+func TestNothingIsRepeatedInAStorm(t *testing.T) {
+	t.Parallel()
+	from, to := freeURL(t), freeURL(t)
+	in, out := newPeer(t, "PUSH", "bind", from), newPeer(t, "PULL", "bind", to)
+	receivers := []*peer{out}
+	storm.Run(t, storm.Storm{
+		Input:    fmt.Sprintf("zeromq: {url: %q, format: raw}", from),
+		Output:   fmt.Sprintf("zeromq: {url: %q, format: raw}", to),
+		Messages: 4000,
+		Publish: func(payloads []string) {
+			for _, payload := range payloads {
+				in.send(payload)
+			}
+		},
+		Collect: func() (payloads []string) {
+			for _, receiver := range receivers {
+				for len(receiver.arrived) > 0 {
+					payloads = append(payloads, receiver.next()...)
+				}
+			}
+
+			return payloads
+		},
+		Restart: func() {
+			out.kill()
+			in.kill()
+			in, out = newPeer(t, "PUSH", "bind", from), newPeer(t, "PULL", "bind", to)
+			receivers = append(receivers, out)
+		},
+	})
 }

@@ -1,9 +1,0 @@
-package postgrescdc_test
-
-import (
-	"testing"
-
-	"github.com/mqbridge/mqb/test/harness"
-)
-
-func TestMain(m *testing.M) { harness.Main(m) }
