@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/mysql"
@@ -93,7 +92,8 @@ func runOwner(ctx context.Context, url string) error {
 func TestFrozenOwnerThatHoldsTheRowLosesIt(t *testing.T) {
 	t.Parallel()
 	server := harness.MariaDB(t)
-	url := server.URL(server.NewDatabase(t))
+	db := server.NewDatabase(t)
+	url := server.URL(db)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), ownerEnv+"="+url)
 	in, err := cmd.StdinPipe()
@@ -123,21 +123,19 @@ func TestFrozenOwnerThatHoldsTheRowLosesIt(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// A claim that waits for the server's lock timeout misses the deadline.
+	harness.MariaDBExec(t, server.Connect(t, db), "SET GLOBAL innodb_lock_wait_timeout = 3600")
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+	defer cancel()
+
 	s := open(t, url)
-	started := time.Now()
-	claimed, err := checkpoint.Claim(t.Context(), s, claimRequest(2, ""))
+	claimed, err := checkpoint.Claim(ctx, s, claimRequest(2, ""))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	t.Logf("claimed after %v", time.Since(started))
 	if claimed.Record.Epoch != 2 || claimed.Record.Version != 2 {
 		t.Fatalf("claimed %+v", claimed.Record)
-	}
-
-	// This is far below the server's lock timeout.
-	if took := time.Since(started); took > 20*time.Second {
-		t.Errorf("the claim took %v", took)
 	}
 
 	if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {

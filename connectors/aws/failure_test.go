@@ -596,13 +596,17 @@ func TestTheMessagesThatWaitForTheOutputAreLimitedInBytes(t *testing.T) {
 
 	reader := p.Open(runs.Source(t, queue.keys(server.Addr)))
 	defer reader.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithCancel(p.Timeout())
 	defer cancel()
 	read, last := 0, message.Position{}
 	for {
 		batch, err := reader.Read(ctx)
 		if err != nil {
 			break
+		}
+
+		if read == 0 {
+			time.AfterFunc(5*time.Second, cancel) // for the messages that must not come
 		}
 
 		read += batch.Len()

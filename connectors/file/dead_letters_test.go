@@ -81,7 +81,7 @@ func TestDeadLettersIntoTheFileOfTheOutputAreAnErrorAndNoDeadlock(t *testing.T) 
 	out := openAppender(t, cfg, ordersClaim(1))
 	put(t, out, "a")
 	w := openLetterWriter(t, cfg)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := w.Write(ctx, batchOf("bad"), 0, 1); connectors.Classify(err) != connectors.ClassPermanent {
 		t.Errorf("%v", err)

@@ -118,3 +118,21 @@ func drainAll(b *testing.B, broker *harness.KafkaBroker, topic string, partition
 
 	return total.Load()
 }
+
+func BenchmarkNoticingFailures(b *testing.B) {
+	authority := harness.NewAuthority(b)
+	for name, fail := range map[string]func(testing.TB){
+		"unreachable broker": testUnreachableBroker,
+		"unknown topic":      testUnknownTopic,
+		"killed broker":      testWriteToKilledBroker,
+		"deleted topic":      testWriteToDeletedTopic,
+		"wrong login":        func(t testing.TB) { testWrongLogins(t, startSecuredBroker(t, authority, nil), authority) },
+		"revoked login":      func(t testing.TB) { testLoginTakenBack(t, startSecuredBroker(t, authority, nil), authority) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				fail(b)
+			}
+		})
+	}
+}

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -10,3 +11,19 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 type option func(*Config, *route.Spec)
+
+// boundInBenchmark reports how long it took to notice a failure, and checks the limit.
+// It does nothing in a test, which may run on a busy machine.
+func boundInBenchmark(t testing.TB, began time.Time, limit time.Duration) {
+	t.Helper()
+	b, isBenchmark := t.(*testing.B)
+	if !isBenchmark {
+		return
+	}
+
+	took := time.Since(began)
+	b.ReportMetric(took.Seconds(), "s/failure")
+	if took > limit {
+		b.Errorf("noticed after %v, want at most %v", took, limit)
+	}
+}

@@ -17,6 +17,10 @@ import (
 // may still be created.
 func TestAnUnknownTopicIsNotTakenForANetworkThatIsDown(t *testing.T) {
 	t.Parallel()
+	testUnknownTopic(t)
+}
+
+func testUnknownTopic(t testing.TB) {
 	b := harness.Kafka(t)
 	s := newTestSource(t, b, "nobody-made-this")
 	began := time.Now()
@@ -27,9 +31,7 @@ func TestAnUnknownTopicIsNotTakenForANetworkThatIsDown(t *testing.T) {
 		}
 	}
 
-	if d := time.Since(began); d > 5*time.Second {
-		t.Errorf("took %v", d)
-	}
+	boundInBenchmark(t, began, 5*time.Second)
 }
 
 func TestBrokerKilledAndStartedAgainWhileReading(t *testing.T) {

@@ -13,6 +13,10 @@ import (
 
 func TestUnreachableBrokerIsAConnectionErrorSoon(t *testing.T) {
 	t.Parallel()
+	testUnreachableBroker(t)
+}
+
+func testUnreachableBroker(t testing.TB) {
 	addr := fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t))
 	s, err := newSource(&Config{URL: addr, Topic: "t", ConnectTimeout: time.Second}, &route.Spec{Name: "orders"})
 	if err != nil {
@@ -25,7 +29,5 @@ func TestUnreachableBrokerIsAConnectionErrorSoon(t *testing.T) {
 		t.Fatalf("%v", err)
 	}
 
-	if d := time.Since(began); d > 5*time.Second {
-		t.Fatalf("took %v", d)
-	}
+	boundInBenchmark(t, began, 5*time.Second)
 }

@@ -145,6 +145,10 @@ func readError(t testing.TB, r *reader) error {
 	defer cancel()
 	for {
 		b, err := r.Read(ctx)
+		if ctx.Err() != nil {
+			t.Fatal("the reader has noticed nothing")
+		}
+
 		if err != nil {
 			return err
 		}

@@ -28,6 +28,18 @@ func TestTLSAndLogin(t *testing.T) {
 	t.Parallel()
 	a := harness.NewAuthority(t)
 	tokens := harness.NewTokenIssuer(t)
+	b := startSecuredBroker(t, a, tokens)
+
+	t.Run("FromSinkToSource", func(t *testing.T) { testTLSAndLogins(t, b, a) })
+	t.Run("AWrongOneIsPermanentAndSaysNoPassword", func(t *testing.T) { testWrongLogins(t, b, a) })
+	t.Run("OAuthBearer", func(t *testing.T) { testOAuthBearer(t, b, a, tokens) })
+	t.Run("AUserWithoutTheRightIsTold", func(t *testing.T) { testRights(t, b, a) })
+	t.Run("AnEventForAForbiddenTopicIsNotLost", func(t *testing.T) { testForbiddenTopics(t, b) })
+	t.Run("ALoginThatIsTakenBackEndsARunThatReads", func(t *testing.T) { testLoginTakenBack(t, b, a) })
+	t.Run("TheWrongListenerIsNamedAsSuch", func(t *testing.T) { testWrongListener(t, b, a) })
+}
+
+func startSecuredBroker(t testing.TB, a *harness.Authority, tokens *harness.TokenIssuer) *harness.KafkaBroker {
 	b := harness.StartKafka(t, harness.KafkaOptions{
 		TLS: a.Issue(t, "broker"), Tokens: tokens, Users: map[string]string{"alice": secret, "carol": secret, "erin": secret},
 		Properties: map[string]string{
@@ -39,17 +51,12 @@ func TestTLSAndLogin(t *testing.T) {
 	})
 	b.ScramUser(t, "bob", secret)
 	b.ScramUser(t, "dave", secret)
-	t.Run("FromSinkToSource", func(t *testing.T) { testTLSAndLogins(t, b, a) })
-	t.Run("AWrongOneIsPermanentAndSaysNoPassword", func(t *testing.T) { testWrongLogins(t, b, a) })
-	t.Run("OAuthBearer", func(t *testing.T) { testOAuthBearer(t, b, a, tokens) })
-	t.Run("AUserWithoutTheRightIsTold", func(t *testing.T) { testRights(t, b, a) })
-	t.Run("AnEventForAForbiddenTopicIsNotLost", func(t *testing.T) { testForbiddenTopics(t, b) })
-	t.Run("ALoginThatIsTakenBackEndsARunThatReads", func(t *testing.T) { testLoginTakenBack(t, b, a) })
-	t.Run("TheWrongListenerIsNamedAsSuch", func(t *testing.T) { testWrongListener(t, b, a) })
+
+	return b
 }
 
 // through writes to a topic and reads it back with the same settings. It logs to log and returns the first error.
-func through(t *testing.T, addr, topic string, log *bytes.Buffer, set func(*Config)) error {
+func through(t testing.TB, addr, topic string, log *bytes.Buffer, set func(*Config)) error {
 	t.Helper()
 	out := &Config{URL: addr, Topic: topic, ConnectTimeout: 2 * time.Second}
 	set(out)
@@ -172,7 +179,7 @@ func bundle(t *testing.T, id *harness.Identity, path string) {
 
 // These errors would be retried forever if they were classified as network failures. None of them may
 // contain the password.
-func testWrongLogins(t *testing.T, b *harness.KafkaBroker, a *harness.Authority) {
+func testWrongLogins(t testing.TB, b *harness.KafkaBroker, a *harness.Authority) {
 	stranger := harness.NewAuthority(t)
 	strange := stranger.Issue(t, "client")
 	const wrong = "wrong-" + secret
@@ -204,9 +211,7 @@ func testWrongLogins(t *testing.T, b *harness.KafkaBroker, a *harness.Authority)
 			t.Errorf("%s: %s: %v", c.name, connectors.Classify(err), err)
 		}
 
-		if d := time.Since(began); d > 10*time.Second {
-			t.Errorf("%s: took %v", c.name, d)
-		}
+		boundInBenchmark(t, began, 10*time.Second)
 
 		if said := fmt.Sprintf("%v %+v %s", err, err, &log); strings.Contains(said, secret) {
 			t.Errorf("%s: the password is in %s", c.name, said)
@@ -215,7 +220,7 @@ func testWrongLogins(t *testing.T, b *harness.KafkaBroker, a *harness.Authority)
 }
 
 // The broker answers every request before the login, so it looks healthy, and the client retries forever.
-func testLoginTakenBack(t *testing.T, b *harness.KafkaBroker, a *harness.Authority) {
+func testLoginTakenBack(t testing.TB, b *harness.KafkaBroker, a *harness.Authority) {
 	topic := b.Topic(t, 1)
 	b.ProduceN(t, topic, 0, 0, 10)
 	s := newTestSource(t, b, topic, func(c *Config, _ *route.Spec) {
@@ -234,9 +239,7 @@ func testLoginTakenBack(t *testing.T, b *harness.KafkaBroker, a *harness.Authori
 		t.Errorf("%s: %v", c, err)
 	}
 
-	if d := time.Since(began); d > 30*time.Second {
-		t.Errorf("noticed after %v", d)
-	}
+	boundInBenchmark(t, began, 30*time.Second)
 
 	// The partition's next run reports the cause.
 	if _, err := s.Open(t.Context(), s.testClaim(t, 0, end)); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "username") {

@@ -430,6 +430,10 @@ func TestAWriteThatIsGivenUpLeavesTheWriterUsable(t *testing.T) {
 
 func TestBrokerThatIsGoneIsAConnectionErrorAndNotTheMessagesFault(t *testing.T) {
 	t.Parallel()
+	testWriteToKilledBroker(t)
+}
+
+func testWriteToKilledBroker(t testing.TB) {
 	b := harness.StartKafka(t, harness.KafkaOptions{})
 	topic := b.Topic(t, 1)
 	w := mustOpenSink(t, newTestSink(t, b.Addr, topic))
@@ -446,9 +450,7 @@ func TestBrokerThatIsGoneIsAConnectionErrorAndNotTheMessagesFault(t *testing.T) 
 		t.Fatalf("%v", err)
 	}
 
-	if d := time.Since(began); d > 15*time.Second {
-		t.Errorf("noticed after %v", d)
-	}
+	boundInBenchmark(t, began, 15*time.Second)
 
 	b.Restart(t)
 	if err := w.Write(t.Context(), in, 1, 3); err != nil {
@@ -463,6 +465,10 @@ func TestBrokerThatIsGoneIsAConnectionErrorAndNotTheMessagesFault(t *testing.T) 
 // The brokers answer but don't accept the write. The error must reach the route soon, and must not blame a message.
 func TestATopicDeletedUnderTheWriterBlamesNoMessageAndTheNextRunMakesItAnew(t *testing.T) {
 	t.Parallel()
+	testWriteToDeletedTopic(t)
+}
+
+func testWriteToDeletedTopic(t testing.TB) {
 	b := harness.Kafka(t)
 	topic := b.Topic(t, 2)
 	s := newTestSink(t, b.Addr, topic, produce("delivery.timeout.ms", "2000"))
@@ -480,9 +486,7 @@ func TestATopicDeletedUnderTheWriterBlamesNoMessageAndTheNextRunMakesItAnew(t *t
 		t.Fatalf("%s: %v", c, err)
 	}
 
-	if d := time.Since(began); d > 15*time.Second {
-		t.Errorf("took %v", d)
-	}
+	boundInBenchmark(t, began, 15*time.Second)
 
 	if err := mustOpenSink(t, s).Write(t.Context(), in, 0, in.Len()); err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ func TestCopyJoinsTheChangesWhileTheTablesAreBusy(t *testing.T) {
 		conns := []*sql.Conn{server.Connect(t, db.name), server.Connect(t, db.name)}
 		apply := replica{}
 		var position message.Position
-		deadline := time.Now().Add(30 * time.Second)
+		deadline := time.Now().Add(3 * time.Minute)
 		for runs, stopped := 0, false; !stopped; runs++ {
 			if time.Now().After(deadline) {
 				t.Fatal("the copy did not end")

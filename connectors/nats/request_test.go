@@ -65,7 +65,12 @@ func (r *run) request(sink connectors.Sink, payloads ...string) ([]string, error
 		batch.Append([]byte(payload), int64(i), int64(i+1))
 	}
 
-	err = writer.(connectors.ReplyWriter).WriteReply(r.context(), batch, 0, batch.Len(), replies)
+	ctx := r.context()
+	err = writer.(connectors.ReplyWriter).WriteReply(ctx, batch, 0, batch.Len(), replies)
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
+	}
+
 	answers := make([]string, len(payloads))
 	for i := range replies.Len() {
 		answers[replies.Msg(i).Ordinal] = string(replies.Payload(i))
@@ -197,12 +202,9 @@ func TestCallersOfARunThatEndsShouldTryAgain(t *testing.T) {
 func TestARequestThatNobodyAnswersFailsAtOnce(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)
-	r, began := newRun(t, message.Position{}), time.Now()
-	_, err := r.request(newSink(t, requestReply, server.URL(), natsgo.NewInbox()), "0", "1", "2")
+	r := newRun(t, message.Position{})
+	_, err := r.request(newSink(t, requestReply+", request_timeout_ms: 3600000", server.URL(), natsgo.NewInbox()), "0", "1", "2")
 	wantRetry(t, err, "nobody answers requests (start the service")
-	if took := time.Since(began); took > 15*time.Second {
-		t.Errorf("took %v", took)
-	}
 }
 
 func TestALateAnswerIsNotThatOfTheNextRequest(t *testing.T) {

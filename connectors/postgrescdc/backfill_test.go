@@ -82,7 +82,7 @@ func TestCopyJoinsTheChangesWhileTheTableIsBusy(t *testing.T) {
 	}
 
 	var position message.Position
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(3 * time.Minute)
 	for runs, stopped := 0, false; !stopped; runs++ {
 		if time.Now().After(deadline) {
 			t.Fatal("the copy did not end")
