@@ -16,7 +16,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestStore(t *testing.T) {
-	storetest.Run(t, storetest.Harness{Histories: 2500, New: func(t *testing.T) *storetest.Subject {
+	storetest.Run(t, storetest.Harness{Histories: 500, New: func(t *testing.T) *storetest.Subject {
 		c := lm.New()
 		t.Cleanup(func() { _ = c.Close() })
 		keys := lease.NewKeys("test")

@@ -16,6 +16,8 @@ import (
 )
 
 // A store sees an open transaction, and doesn't look again until compaction has removed its marker.
+//
+//tier:soak
 func TestATransactionWhoseMarkerWasCompactedAwayIsNotOpen(t *testing.T) {
 	t.Parallel()
 	broker := harness.StartKafka(t, harness.KafkaOptions{Properties: map[string]string{"log.cleaner.backoff.ms": "100"}})

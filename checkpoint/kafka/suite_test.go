@@ -19,9 +19,16 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
+// hasStoredRecords says that the shared broker has the records of an earlier run of TestStore.
+var hasStoredRecords bool
+
 func TestStore(t *testing.T) {
-	// With -count, the shared broker would still have the records of the last run.
-	broker := harness.StartKafka(t, harness.KafkaOptions{})
+	broker := harness.Kafka(t)
+	if hasStoredRecords { // with -count
+		broker = harness.StartKafka(t, harness.KafkaOptions{})
+	}
+
+	hasStoredRecords = true
 	storetest.Run(t, storetest.Harness{
 		Histories: 20, Steps: 10, Workers: 4, Timeout: 2 * time.Minute,
 		New: func(t *testing.T) *storetest.Subject {

@@ -12,6 +12,8 @@ import (
 )
 
 // Somebody may have created the topic with the defaults of the brokers.
+//
+//tier:soak
 func TestATopicThatWouldLosePositionsIsRefused(t *testing.T) {
 	t.Parallel()
 	broker := harness.StartKafka(t, harness.KafkaOptions{})

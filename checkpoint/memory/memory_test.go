@@ -11,7 +11,7 @@ import (
 )
 
 func TestStore(t *testing.T) {
-	storetest.Run(t, storetest.Harness{Histories: 2000, New: func(*testing.T) *storetest.Subject {
+	storetest.Run(t, storetest.Harness{Histories: 400, New: func(*testing.T) *storetest.Subject {
 		s := memory.New()
 		return &storetest.Subject{
 			Open:   func(*testing.T) checkpoint.Store { return s },

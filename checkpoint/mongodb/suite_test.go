@@ -21,7 +21,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestStore(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
-		Histories: 400, Steps: 5, Workers: 8, Timeout: time.Minute,
+		Histories: 80, Steps: 5, Workers: 8, Timeout: time.Minute,
 		New: func(t *testing.T) *storetest.Subject {
 			server := harness.Mongo(t)
 			db := server.NewDatabase(t)

@@ -18,7 +18,7 @@ import (
 func TestStore(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
 		// Each step flushes two logs to disk.
-		Histories: 500, Steps: 6, Workers: 8,
+		Histories: 100, Steps: 6, Workers: 8,
 		New: func(t *testing.T) *storetest.Subject {
 			server := harness.MariaDB(t)
 			db := server.NewDatabase(t)

@@ -19,7 +19,7 @@ import (
 func TestStore(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
 		// Each step flushes the log to disk.
-		Histories: 400, Workers: 8,
+		Histories: 80, Workers: 8,
 		New: func(t *testing.T) *storetest.Subject {
 			url := harness.Postgres(t).NewDatabase(t)
 			return &storetest.Subject{

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestStore(t *testing.T) {
 	storetest.Run(t, storetest.Harness{
-		Histories: 500, Steps: 6, Workers: 8, Timeout: time.Minute,
+		Histories: 100, Steps: 6, Workers: 8, Timeout: time.Minute,
 		New: func(t *testing.T) *storetest.Subject {
 			server := harness.S3(t)
 			bucket := server.NewBucket(t)

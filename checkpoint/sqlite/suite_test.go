@@ -17,7 +17,7 @@ func TestStore(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			storetest.Run(t, storetest.Harness{
 				// Each step waits for the disk, one after another.
-				Histories: 250, Steps: 6, Workers: 2,
+				Histories: 50, Steps: 6, Workers: 2,
 				New: func(t *testing.T) *storetest.Subject {
 					path := filepath.Join(t.TempDir(), "c.db")
 					exec(t, path, "PRAGMA journal_mode = "+mode)

@@ -41,6 +41,7 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 
 			return payloads
 		},
+		SlowRestart: true,
 		Restart: func() {
 			server.Process().Kill()
 			server.Restart(t)

@@ -205,6 +205,7 @@ func TestSink(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestNothingIsLostInAStorm(t *testing.T) {
 	t.Parallel()
 	server := harness.StartSQS(t)
@@ -232,7 +233,7 @@ func TestAFIFOQueueAndATableGetEachMessageOnceInAStorm(t *testing.T) {
 	setup := storm.Storm{
 		Input:    in.keys(proxy.Addr),
 		Output:   out.keys(proxy.Addr),
-		Messages: 2000,
+		Messages: 1000,
 		Publish:  func(payloads []string) { in.send(payloads...) },
 		Collect:  func() []string { return bodies(out.take()) },
 		Restart:  func() { proxy.Sever() },

@@ -397,6 +397,7 @@ func TestAFIFOQueueKeepsTheOrderOfEachGroup(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestATopicPassesMessagesToItsQueues(t *testing.T) {
 	t.Parallel()
 	server := harness.SNS(t)

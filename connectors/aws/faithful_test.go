@@ -222,6 +222,7 @@ func TestAReusedDeduplicationIDLosesNoMessage(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAFaithfulCopyToATopicThatARecordNames(t *testing.T) {
 	t.Parallel()
 	server, sqsServer := harness.SNS(t), harness.SQS(t)

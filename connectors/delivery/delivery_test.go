@@ -117,16 +117,19 @@ func (s source) Open(_ context.Context, claim connectors.Claim) (connectors.Read
 }
 
 func TestReaderPassesTheSuite(t *testing.T) {
+	// With tiny payloads, the suite would need a million to exceed its memory budget.
+	payload := func(i int) []byte { return fmt.Appendf(nil, "m%0200d", i) }
+
 	sourcetest.Run(t, sourcetest.Harness{New: func(*testing.T) *sourcetest.Subject {
 		b := newBroker()
 		return &sourcetest.Subject{
 			Open: func(*testing.T) connectors.Source { return source{b} },
 			Append: func(_ *testing.T, from, n int) {
 				for i := range n {
-					b.publish(fmt.Sprint("m", from+i))
+					b.publish(string(payload(from + i)))
 				}
 			},
-			Payload:    func(i int) []byte { return fmt.Append(nil, "m", i) },
+			Payload:    payload,
 			Redelivers: true,
 		}
 	}})

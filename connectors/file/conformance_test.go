@@ -84,6 +84,8 @@ func compressed() map[string]suiteFormat {
 	return all
 }
 
+//tier:soak json_crlf.*|csv_with_quoted_line_ends_zstd|json_zstd|normal_lz4|text|raw
+//tier:all
 func TestSourceConformance(t *testing.T) {
 	for name, f := range compressed() {
 		t.Run(name, func(t *testing.T) {

@@ -73,16 +73,18 @@ var fragments = map[string][]string{
 
 // Reading ahead gives the same records, numbers, positions, bad records and errors as reading one
 // record after another.
+//
+//tier:soak many_seeds
 func TestReadAheadIsTheSameAsReadingInOrder(t *testing.T) {
 	t.Parallel()
-	rounds := 600
-	if testing.Short() {
-		rounds = 200
-	}
+	t.Run("few seeds", func(t *testing.T) { compareReadAhead(t, 60) })
+	t.Run("many seeds", func(t *testing.T) { compareReadAhead(t, 600) })
+}
 
+func compareReadAhead(t *testing.T, seeds uint64) {
 	path := filepath.Join(t.TempDir(), "in")
 	formats := slices.Sorted(maps.Keys(fragments))
-	for seed := range uint64(rounds) {
+	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		format := formats[rng.IntN(len(formats))]
 		// Mostly regular, with a few kinds of trouble.

@@ -221,11 +221,12 @@ func TestNothingIsLostInAStorm(t *testing.T) {
 	server := harness.StartArtemis(t)
 	in, out := newQueue(t, server), newQueue(t, server)
 	setup := storm.Storm{
-		Input:    strings.Replace(in.keys(), "}", ", internal_buffer_size: 50}", 1),
-		Output:   out.keys(),
-		Messages: 2000,
-		Publish:  func(payloads []string) { in.send(texts(payloads...)...) },
-		Collect:  func() []string { return bodies(out.take()) },
+		Input:       strings.Replace(in.keys(), "}", ", internal_buffer_size: 50}", 1),
+		Output:      out.keys(),
+		Messages:    2000,
+		Publish:     func(payloads []string) { in.send(texts(payloads...)...) },
+		Collect:     func() []string { return bodies(out.take()) },
+		SlowRestart: true,
 		Restart: func() {
 			// The consumers continue by themselves when the login is corrected.
 			server.Secure(t, true)

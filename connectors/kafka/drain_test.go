@@ -89,6 +89,8 @@ func TestDrainReadsEveryRecordThatWasThere(t *testing.T) {
 }
 
 // A silent broker doesn't prove that the topic has no more records.
+//
+//tier:soak
 func TestADrainNeverTakesASilentBrokerForTheEnd(t *testing.T) {
 	t.Parallel()
 	b := harness.StartKafka(t, harness.KafkaOptions{})

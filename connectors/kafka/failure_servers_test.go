@@ -54,6 +54,7 @@ func TestBrokerKilledAndStartedAgainWhileReading(t *testing.T) {
 	wantOrder(t, readN(t, openAt(t, s, 0, g.end), 100), 100, 100)
 }
 
+//tier:soak
 func TestFrozenBrokerIsNoticed(t *testing.T) {
 	t.Parallel()
 	b := harness.StartKafka(t, harness.KafkaOptions{})

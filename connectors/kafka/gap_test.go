@@ -116,6 +116,7 @@ func TestPositionBeyondTheEndIsAGap(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestPositionsCoverTheGapsOfCompaction(t *testing.T) {
 	t.Parallel()
 	b := harness.StartKafka(t, harness.KafkaOptions{Properties: map[string]string{"log.cleaner.backoff.ms": "100"}})

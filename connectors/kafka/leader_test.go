@@ -20,6 +20,8 @@ import (
 
 // The leader dies during reads and writes. No acknowledged record is lost, none is read twice or
 // skipped, and retried writes stay in order.
+//
+//tier:soak
 func TestALeaderThatDiesLosesNothingAndKeepsTheOrder(t *testing.T) {
 	t.Parallel()
 	quick := map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"}

@@ -21,6 +21,8 @@ import (
 )
 
 // The brokers have Kafka's default of one replica.
+//
+//tier:soak
 func TestOwnTopicsAreAsDurableAsTheirData(t *testing.T) {
 	t.Parallel()
 	first := harness.StartKafka(t, harness.KafkaOptions{})

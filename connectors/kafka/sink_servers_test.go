@@ -395,6 +395,7 @@ func TestAKeyStaysInThePartitionWhereLibrdkafkaPutIt(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAWriteThatIsGivenUpLeavesTheWriterUsable(t *testing.T) {
 	t.Parallel()
 	b := harness.StartKafka(t, harness.KafkaOptions{})
@@ -428,6 +429,7 @@ func TestAWriteThatIsGivenUpLeavesTheWriterUsable(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestBrokerThatIsGoneIsAConnectionErrorAndNotTheMessagesFault(t *testing.T) {
 	t.Parallel()
 	testWriteToKilledBroker(t)

@@ -23,6 +23,7 @@ import (
 	"github.com/mqbridge/mqb/test/storm"
 )
 
+//tier:soak v3
 func TestNothingIsLostInAStorm(t *testing.T) {
 	t.Parallel()
 	for _, protocol := range []string{"v5", "v3"} {

@@ -244,6 +244,7 @@ func TestAReplayHasOtherGeneratedIDs(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestAutoRunsOnAStoreWithoutSafeConditions(t *testing.T) {
 	t.Parallel()
 	expectAtLeastOnce(newPartsRig(t, harness.StartS3(t, harness.RacyS3Version), "name_by: auto"))

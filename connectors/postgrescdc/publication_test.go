@@ -68,6 +68,7 @@ func TestWarningsSayWhatThePublicationLeavesOut(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestOldServerIsToldTheLowestVersion(t *testing.T) {
 	t.Parallel()
 	url := harness.PostgresVersion(t, 12).NewDatabase(t)

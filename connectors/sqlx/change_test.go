@@ -196,6 +196,8 @@ func TestChangesWithoutTheSettingOperationGetOneWarning(t *testing.T) {
 }
 
 // The model is a map. Long runs of upserts, both formats of COPY and a second unique index take different paths.
+//
+//tier:soak MySQL
 func TestRandomChangesGiveTheTableOfTheSource(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL UNIQUE, big text NOT NULL)")

@@ -35,6 +35,8 @@ func TestOwnerKilledInATransactionOfSQLiteLeavesNothing(t *testing.T) {
 
 // An owner that freezes between two transactions is fenced. Within one, it keeps the file locked,
 // so its successor has to wait and resumes after its rows.
+//
+//tier:soak before_fence
 func TestFrozenOwnerInSQLiteDoublesNothing(t *testing.T) {
 	t.Parallel()
 	for mode, holdsLock := range map[string]bool{"before BEGIN": false, "before fence": true} {

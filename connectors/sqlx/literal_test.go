@@ -68,6 +68,7 @@ func (d testDatabase) expect(t testing.TB, query, want string) {
 	}
 }
 
+//tier:soak MySQL_(insert|single|columns|whole_payload)|MariaDB_(single|columns_with_a_key|whole_payload)
 func TestLiteralSink(t *testing.T) {
 	t.Parallel()
 	const object = `'{"id":', id, ',"text":"', text, '"}'`

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak upsert
 func TestSinkThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"upsert", "columns with a key"} {

@@ -215,6 +215,8 @@ var (
 )
 
 // Each row is a batch. MySQL and SQLite then query again after each row, and PostgreSQL is resumed there.
+//
+//tier:soak MySQL
 func TestPagingLosesAndRepeatsNothingWithAnyTypeOfKey(t *testing.T) {
 	t.Parallel()
 	for system, types := range keyTypes {

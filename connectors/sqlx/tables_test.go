@@ -152,6 +152,8 @@ func TestNewTablesNeverMerge(t *testing.T) {
 }
 
 // A session of PostgreSQL has temporary tables for only a few targets.
+//
+//tier:soak MySQL
 func TestATemplateFillsManyTablesAtOnce(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		names := strings.Fields("a b c d e f g h i")

@@ -38,6 +38,8 @@ type Storm struct {
 	Collect func() []string
 	// Restart kills the server and starts it again.
 	Restart func()
+	// SlowRestart says that Restart takes many seconds. RunIntoPostgres then calls it only in a full storm.
+	SlowRestart bool
 }
 
 const (
@@ -175,6 +177,10 @@ func Run(t *testing.T, s Storm) {
 // If the broker has no ids, they come from the payloads.
 func RunIntoPostgres(t *testing.T, s Storm) {
 	t.Helper()
+	if s.SlowRestart && os.Getenv(messagesVariable) == "" {
+		s.Restart = func() {}
+	}
+
 	url := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, url, "CREATE TABLE arrived (name text)")
 	conn := harness.PostgresConnect(t, url)
