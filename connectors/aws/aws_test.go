@@ -135,10 +135,16 @@ func payload(i int) string {
 
 const blocked = 200 * time.Millisecond
 
+//tier:soak large
 func TestSource(t *testing.T) {
 	t.Parallel()
+	t.Run("small", func(t *testing.T) { testSource(t, 40) })
+	t.Run("large", func(t *testing.T) { testSource(t, 150) })
+}
+
+func testSource(t *testing.T, records int) {
 	server := harness.SQS(t)
-	sourcetest.Run(t, sourcetest.Harness{Blocked: blocked, Records: 150, New: func(t *testing.T) *sourcetest.Subject {
+	sourcetest.Run(t, sourcetest.Harness{Blocked: blocked, Records: records, New: func(t *testing.T) *sourcetest.Subject {
 		queue := newQueue(t, server, nil)
 		return &sourcetest.Subject{
 			Spec: &route.Spec{Name: "sourcetest", Enabled: true, MaxRecordBytes: 10_000, OnError: route.OnErrorStop},

@@ -38,13 +38,19 @@ func newSource(t *testing.T, url, table, keys string) connectors.Source {
 
 var filler = strings.Repeat("x", 5000)
 
+//tier:soak large
 func TestSource(t *testing.T) {
 	t.Parallel()
+	t.Run("small", func(t *testing.T) { testSource(t, 20) })
+	t.Run("large", func(t *testing.T) { testSource(t, 60) })
+}
+
+func testSource(t *testing.T, records int) {
 	server := harness.ClickHouse(t)
 	const columns = "(id Int64, text String) ENGINE = MergeTree ORDER BY id"
 	sourcetest.Run(t, sourcetest.Harness{
 		Blocked: 300 * time.Millisecond,
-		Records: 60,
+		Records: records,
 		New: func(t *testing.T) *sourcetest.Subject {
 			table := server.NewTable(t, columns)
 			insert := func(t *testing.T, from, n int) {

@@ -83,14 +83,20 @@ func documentPayload(i int) []byte {
 	return fmt.Appendf(nil, `%s,"text":"%s"}`, id[:len(id)-1], filler)
 }
 
+//tier:soak large
 func TestCollectionSource(t *testing.T) {
 	t.Parallel()
+	t.Run("small", func(t *testing.T) { testCollectionSource(t, 30) })
+	t.Run("large", func(t *testing.T) { testCollectionSource(t, 120) })
+}
+
+func testCollectionSource(t *testing.T, records int) {
 	server := harness.Mongo(t)
 	for _, consume := range []string{"capture_all", "capture_new", "snapshot", "consumer"} {
 		t.Run(consume, func(t *testing.T) {
 			sourcetest.Run(t, sourcetest.Harness{
 				Blocked: blocked,
-				Records: 120,
+				Records: records,
 				New: func(t *testing.T) *sourcetest.Subject {
 					db := server.NewDatabase(t)
 					subject := &sourcetest.Subject{

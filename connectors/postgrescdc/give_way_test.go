@@ -135,6 +135,7 @@ func (db *database) awaitSession(t *testing.T, condition string, exists bool) {
 	})
 }
 
+//tier:soak a_(dropped|wait|later).*|VACUUM.*|rewritten.*|.*other.*|.*renamed|replaced|row-level.*|truncated
 func TestMigrationsPassACopyWhoseOutputWaits(t *testing.T) {
 	t.Parallel()
 	const (

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/pgschema"
 )
 
+//tier:soak .*(foreign|unlogged|Citus|TimescaleDB).*
 func TestATableWhoseRowsAreElsewhereIsRefused(t *testing.T) {
 	t.Parallel()
 	for holder, statements := range pgschema.Holders {

@@ -121,9 +121,15 @@ func (db *database) insert(t testing.TB, from, n int) {
 	}
 }
 
+//tier:soak large
 func TestSource(t *testing.T) {
+	t.Run("small", func(t *testing.T) { testSource(t, 20) })
+	t.Run("large", func(t *testing.T) { testSource(t, 60) })
+}
+
+func testSource(t *testing.T, records int) {
 	sourcetest.Run(t, sourcetest.Harness{
-		Records: 60,
+		Records: records,
 		New: func(t *testing.T) *sourcetest.Subject {
 			db := newDatabase(t, "CREATE TABLE t (n int PRIMARY KEY, filler text)")
 			return &sourcetest.Subject{
@@ -145,6 +151,8 @@ func TestSource(t *testing.T) {
 }
 
 // Rows that are added while a run copies come either with the copy or as changes.
+//
+//tier:soak resume_at_every_stored_position
 func TestSourceThatCopiesFirst(t *testing.T) {
 	sourcetest.Run(t, sourcetest.Harness{
 		Records: 30,

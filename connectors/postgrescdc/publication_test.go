@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak generated.*
 func TestCreatedPublicationNeverMakesUpdatesFail(t *testing.T) {
 	t.Parallel()
 	const keyed, generated = "CREATE TABLE t (id int PRIMARY KEY);", "CREATE TABLE t (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED);"

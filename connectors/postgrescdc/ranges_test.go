@@ -33,6 +33,7 @@ func TestMaxRateNeedsACopy(t *testing.T) {
 
 const inThreeRanges = ", consume: snapshot, partitions: 3"
 
+//tier:soak a_quoted_name|an_extension
 func TestRangesHaveEachRowOnce(t *testing.T) {
 	const mixedText = `(ARRAY['a', 'B', 'ä''', 'Z\'])[n % 4 + 1] || n % 5`
 	for name, sql := range map[string]string{

@@ -175,6 +175,7 @@ func TestCopyAndStreamGiveEachTypeInTheSameWay(t *testing.T) {
 	}
 }
 
+//tier:soak .*generated.*|.*partition.*|half_a_key
 func TestCopyAndStreamHaveTheSameColumnsAndKey(t *testing.T) {
 	t.Parallel()
 	const generated = "CREATE TABLE t (a int, b int GENERATED ALWAYS AS (a * 2) STORED"

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestANewSlotIsAFailoverSlot(t *testing.T) {
 	t.Parallel()
 	db := newDatabaseOn(t, harness.PostgresVersion(t, 18), "CREATE PUBLICATION p FOR ALL TABLES")

@@ -17,6 +17,8 @@ import (
 
 // The copy is interrupted after the second row, and then all rows change. The first two must arrive
 // again as updates, and the others only once, with their new value.
+//
+//tier:soak text|extensions.*|char.*|bytea|bit.*|numeric|timestamptz|feeling|couple|numbers|jsonb|int4range
 func TestCopyResumesAfterEachTypeOfKey(t *testing.T) {
 	t.Parallel()
 	db := newDatabaseOn(t, harness.Postgres(t), userTypes+"CREATE SCHEMA extensions; CREATE EXTENSION citext SCHEMA extensions")
@@ -122,6 +124,7 @@ func TestCopyBeginsAgainIfARewriteGetsInBeforeItsLock(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestCopyNamesWhatHidesRows(t *testing.T) {
 	t.Parallel()
 	const security = "ALTER TABLE t ENABLE ROW LEVEL SECURITY;"

@@ -91,6 +91,9 @@ const (
 )
 
 // Two routes read the same publication. One promises all rows, and the other one only changes.
+//
+//tier:soak a_.*|created.*|attached.*|detached.*|moved.*|made_logged|removal.*|renamed.*
+//tier:soak added_.*_its_rows|.*_vacuumed|replaced_.*|swapped|publication_made_again
 func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 	t.Parallel()
 	type outcome int
@@ -260,6 +263,8 @@ func TestTableAddedToTheConfigurationIsAGapUntilItIsAccepted(t *testing.T) {
 }
 
 // A position without a list of tables resumes. Only the stream can then tell that the publication was missing.
+//
+//tier:soak
 func TestPositionWithoutTablesResumes(t *testing.T) {
 	t.Parallel()
 	for _, version := range []int{0, 18} {

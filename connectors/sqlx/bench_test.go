@@ -77,6 +77,8 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 // The sink allocates nothing per row, only per transaction.
+//
+//tier:soak
 func TestCommitAllocatesPerTransactionNotPerRow(t *testing.T) {
 	for name, cfg := range map[string]sqlx.Config{
 		"copy":    {InsertQuery: ordersQuery, BulkCopy: true},

@@ -252,6 +252,7 @@ func TestRandomChangesGiveTheTableOfTheSource(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestALoadAppliesChanges(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE t (id int PRIMARY KEY, big text)")

@@ -151,6 +151,7 @@ func TestPartitionsEvolveOneTableAtOnce(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestInferredTypesAreCorrectedByLateRows(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.startOwner(creating, 0, 1).apply(t, cellRows(
@@ -307,6 +308,7 @@ func (db mirror) holdTable() (release func()) {
 	return func() { db.exec("COMMIT") }
 }
 
+//tier:soak MySQL
 func TestEvolveWaitsForLocksAndRightsWithoutBlamingRecords(t *testing.T) {
 	eachEvolvingServer(t, func(t *testing.T, db mirror, _, wide string) {
 		err := db.start(evolving).commit(t.Context(), plainEvents(wide).Batch)

@@ -94,6 +94,8 @@ func TestLookupQueryAnswersEachMessage(t *testing.T) {
 }
 
 // The clocks in these queries stand still during a statement.
+//
+//tier:soak
 func TestALookupMakesOneQueryForABatch(t *testing.T) {
 	t.Parallel()
 	for name, clock := range map[string]string{"PostgreSQL": "now()", "MariaDB": "now(6)", "MySQL": "now(6)"} {

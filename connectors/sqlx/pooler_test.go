@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-//tier:soak upsert
+//tier:soak
 func TestSinkThroughPgBouncer(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"upsert", "columns with a key"} {

@@ -94,6 +94,8 @@ func TestAChildBeforeItsParentIsNotBlamedForAnotherRow(t *testing.T) {
 
 // The temporary tables of upserts kept the rows of rolled back attempts, and each later attempt read them
 // again. A transaction with 16,384 bad rows took almost an hour.
+//
+//tier:soak
 func TestManyBadRowsWithAKeyAreNotSearchedInQuadraticTime(t *testing.T) {
 	t.Parallel()
 	const bad = 2000

@@ -61,6 +61,8 @@ func TestATableAlteredWhileTheRouteRunsIsLookedAtAgainAndNoRowIsBlamedOrMisread(
 }
 
 // These changes don't affect the encoding. The table has the same name as the temporary table for upserts.
+//
+//tier:soak
 func TestWhatIsDoneToATableButItsColumnsEndsNoTransaction(t *testing.T) {
 	t.Parallel()
 	const plain = "CREATE TABLE mqb_rows (id int PRIMARY KEY, v text)"

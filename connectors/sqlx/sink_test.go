@@ -53,7 +53,7 @@ var ways = map[string]struct {
 	},
 }
 
-//tier:soak insert|columns|whole_payload
+//tier:soak insert|upsert|columns|whole_payload
 func TestSink(t *testing.T) {
 	t.Parallel()
 	for name := range ways {

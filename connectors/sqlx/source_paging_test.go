@@ -216,7 +216,7 @@ var (
 
 // Each row is a batch. MySQL and SQLite then query again after each row, and PostgreSQL is resumed there.
 //
-//tier:soak MySQL
+//tier:soak MySQL|MariaDB
 func TestPagingLosesAndRepeatsNothingWithAnyTypeOfKey(t *testing.T) {
 	t.Parallel()
 	for system, types := range keyTypes {

@@ -60,6 +60,7 @@ func (db *sourceDatabase) enqueue(t *testing.T, from, n int) {
 
 func jobOf(i int) []byte { return fmt.Appendf(nil, "job %d %s", i, strings.Repeat("x", 500)) }
 
+//tier:soak MariaDB|SQLite
 func TestQueueTableAsSource(t *testing.T) {
 	for _, name := range databaseNames {
 		t.Run(name, func(t *testing.T) {

@@ -159,7 +159,7 @@ func onServers(t *testing.T, test func(t *testing.T, system string, db *inputDat
 // Each value of the key is a boundary, between two rows that have it. order_column doesn't wait for writers,
 // and deletes nothing that isn't settled.
 //
-//tier:soak MySQL
+//tier:soak MySQL|MariaDB
 func TestRangesHaveEachRowOnceWithAnyTypeOfKey(t *testing.T) {
 	onServers(t, func(t *testing.T, system string, db *inputDatabase) {
 		if system == "PostgreSQL" {
@@ -192,7 +192,7 @@ func createDigits(t *testing.T, db *inputDatabase) {
 	db.exec(t, "CREATE TABLE digits (d int)", "INSERT INTO digits VALUES (0), (1), (2), (3), (4), (5), (6), (7), (8), (9)")
 }
 
-//tier:soak MySQL
+//tier:soak MySQL|PostgreSQL
 func TestRangesAreEvenDespiteGapsSkewAndWrongStatistics(t *testing.T) {
 	onServers(t, func(t *testing.T, system string, db *inputDatabase) {
 		createDigits(t, db)

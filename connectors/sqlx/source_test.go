@@ -172,9 +172,15 @@ func TestASequenceWithSQLiteKeepsTheNameOfItsPartition(t *testing.T) {
 	}
 }
 
+//tier:soak large
 func TestPostgresTableAsSource(t *testing.T) {
+	t.Run("small", func(t *testing.T) { testPostgresTable(t, 20) })
+	t.Run("large", func(t *testing.T) { testPostgresTable(t, 100) })
+}
+
+func testPostgresTable(t *testing.T, records int) {
 	sourcetest.Run(t, sourcetest.Harness{
-		Records: 100,
+		Records: records,
 		New: func(t *testing.T) *sourcetest.Subject {
 			url := harness.Postgres(t).NewDatabase(t)
 			harness.PostgresExec(t, url, "CREATE TABLE t (id int PRIMARY KEY, filler text)")

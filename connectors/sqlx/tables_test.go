@@ -47,6 +47,7 @@ func (db mirror) viewTotals(names ...string) {
 	db.exec("CREATE VIEW t AS " + strings.Join(selects, " UNION ALL "))
 }
 
+//tier:soak MySQL
 func TestATemplateWritesAllTablesOrNone(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE b (b_id int PRIMARY KEY, v int CHECK (v >= 0))")
@@ -88,6 +89,7 @@ func TestATemplateWritesAllTablesOrNone(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestATemplateSatisfiesForeignKeys(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		db.exec("CREATE TABLE a (a_id int PRIMARY KEY, v int)")
@@ -174,6 +176,7 @@ func TestATemplateFillsManyTablesAtOnce(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestATemplateEvolvesEachTable(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		cfg := sqlx.Config{URL: db.ownerURL, Table: "${metadata:postgres.table}", Columns: "auto", Key: []string{"id"}, AutoCreateTable: true, OnSchemaChange: "evolve"}

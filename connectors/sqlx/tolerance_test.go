@@ -74,6 +74,7 @@ func compareWithServer(t *testing.T, server valueServer, columns ...untidyColumn
 	}
 }
 
+//tier:soak
 func TestNegligibleDigitsAreRoundedAsByTheServer(t *testing.T) {
 	t.Parallel()
 	const clock, local = "15:04:05.999999999", "2006-01-02 15:04:05.999999999"

@@ -38,6 +38,7 @@ func orderLoose(i int) string {
 	return strings.Replace(orderJSON(i), "2020-01-01T00:00:07Z", "Jan 1 2020 00:00:07 UTC", 1)
 }
 
+//tier:soak
 func TestEveryWayWritesTheSameTypedRows(t *testing.T) {
 	t.Parallel()
 	sums := map[string]bool{}
@@ -143,6 +144,8 @@ func TestBytesGoIntoByteaUnchangedByAnyWay(t *testing.T) {
 }
 
 // The column for whole payloads can have any of these types.
+//
+//tier:soak
 func TestWholePayloadGoesIntoAnyTypeThatTakesIt(t *testing.T) {
 	t.Parallel()
 	for typ, want := range map[string]string{"bytea": "199", "text": "199", "varchar(60)": "199", "json": "199", "jsonb": "199", "int": "", "short": "199"} {
