@@ -311,6 +311,7 @@ func TestOnlyMessagesWithoutAQueueAreTriedAgain(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestCredentialsThatAreCorrectedOnTheServerNeedNoOtherChange(t *testing.T) {
 	t.Parallel()
 	server := harness.RabbitMQ(t)

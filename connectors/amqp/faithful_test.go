@@ -199,6 +199,8 @@ func TestWhatHasNoPlaceIsCounted(t *testing.T) {
 }
 
 // Hazard: the server refuses a message with the id of another user.
+//
+//tier:soak
 func TestAUserIDIsKeptIfTheServerAllowsIt(t *testing.T) {
 	t.Parallel()
 	user := fmt.Sprint("mqb", queues.Add(1))

@@ -249,6 +249,8 @@ func TestRetentionOfReadMessagesStopsNoRunningReader(t *testing.T) {
 }
 
 // Hazard: a client that stores its offset on the server leaves holes like retention does.
+//
+//tier:soak
 func TestAHoleAfterAKeptMessageIsNoGap(t *testing.T) {
 	t.Parallel()
 	server, p := harness.RabbitMQ(t), runs.NewPartition(t)

@@ -159,6 +159,8 @@ func TestAChangeOfAHugeDocumentIsRead(t *testing.T) {
 
 // The server forgets the state that the first pass reads. The pass continues with a newer one, and
 // the changes complete it: applying all records reproduces the collection.
+//
+//tier:soak
 func TestAFirstPassThatTakesTooLongContinuesWithANewerState(t *testing.T) {
 	t.Parallel()
 	const count = 3000

@@ -323,6 +323,7 @@ func TestLostChangesAreAGapWithInstructions(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE keyless (n int)")
@@ -392,6 +393,8 @@ func TestPositionFollowsWhileTheTablesAreIdle(t *testing.T) {
 }
 
 // After a failover, the url leads to a server that was a replica.
+//
+//tier:soak MySQL
 func TestContinuesOnTheServerThatTakesOver(t *testing.T) {
 	const account = "_HOST = '127.0.0.1', %[1]s_PORT = %[2]d, %[1]s_USER = 'mqb', %[1]s_PASSWORD = '" + harness.MariaDBPassword + "', "
 	for name, c := range map[string]struct {

@@ -96,6 +96,7 @@ func (c *blockedCopy) finish(restarts bool) error {
 	return err
 }
 
+//tier:soak MySQL
 func TestMigrationsPassWhileTheOutputIsBlocked(t *testing.T) {
 	const (
 		all     = "capture_all"

@@ -19,6 +19,8 @@ import (
 )
 
 // Rows that are added while a run copies come either with the copy or as changes.
+//
+//tier:soak MySQL
 func TestSourceThatCopiesFirst(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		sourcetest.Run(t, sourcetest.Harness{

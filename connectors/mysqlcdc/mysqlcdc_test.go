@@ -112,10 +112,16 @@ func (db *database) insertRows(t *testing.T, from, n int) {
 	}
 }
 
+//tier:soak large
 func TestSource(t *testing.T) {
+	t.Run("small", func(t *testing.T) { testSource(t, 20) })
+	t.Run("large", func(t *testing.T) { testSource(t, 60) })
+}
+
+func testSource(t *testing.T, records int) {
 	onBoth(t, func(t *testing.T, server server) {
 		sourcetest.Run(t, sourcetest.Harness{
-			Records: 60,
+			Records: records,
 			New: func(t *testing.T) *sourcetest.Subject {
 				db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY, filler text)")
 				begin := startPosition(t, db.newSource(t, ""))

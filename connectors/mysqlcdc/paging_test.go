@@ -99,6 +99,8 @@ func forEachKey(t *testing.T, test func(t *testing.T, db *database, table string
 }
 
 // A run resumes with the query of a next page.
+//
+//tier:soak MySQL
 func TestCopyResumesAfterEachValueOfEachKey(t *testing.T) {
 	forEachKey(t, func(t *testing.T, db *database, table string, rows int) {
 		source := db.newSource(t, ", consume: snapshot, tables: "+table)
@@ -117,6 +119,8 @@ func TestCopyResumesAfterEachValueOfEachKey(t *testing.T) {
 
 // All rows change while a copy is interrupted. The second run copies the later ones with that change, so
 // only the earlier ones may arrive as updates.
+//
+//tier:soak
 func TestInterruptedCopyOrdersChangesAsItsKey(t *testing.T) {
 	forEachKey(t, func(t *testing.T, db *database, table string, rows int) {
 		source := db.newSource(t, ", consume: capture_all, tables: "+table)
@@ -143,6 +147,7 @@ func TestInterruptedCopyOrdersChangesAsItsKey(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestCopyReadsEachRowOnce(t *testing.T) {
 	const rows = 25_000
 	onBoth(t, func(t *testing.T, server server) {

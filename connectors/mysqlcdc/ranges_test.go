@@ -36,6 +36,7 @@ const (
 			FROM digits a, digits b, digits c, digits e, digits f WHERE e.d < 3 AND f.d < 4;`
 )
 
+//tier:soak MySQL
 func TestRangesHaveEachRowOnce(t *testing.T) {
 	const mixedText = "concat(elt(n % 4 + 1, 'a', 'B', 'ä''', 'Z'), n % 5)"
 	onBoth(t, func(t *testing.T, server server) {
@@ -56,6 +57,7 @@ func TestRangesHaveEachRowOnce(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestRangesRefuseWhatNoLongerFits(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, numbersView+"CREATE TABLE t (k varchar(9) COLLATE utf8mb4_bin PRIMARY KEY, n int); INSERT INTO t SELECT n, n FROM numbers")

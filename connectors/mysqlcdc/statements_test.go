@@ -72,6 +72,7 @@ func TestTableThatIsDroppedAndCreatedIsTruncated(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestRowsThatComeOrGoWithoutChangesAreAGap(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, `CREATE TABLE t (n int PRIMARY KEY); CREATE TABLE spare LIKE t; CREATE TABLE marks LIKE t;
@@ -103,6 +104,7 @@ func TestRowsThatComeOrGoWithoutChangesAreAGap(t *testing.T) {
 	})
 }
 
+//tier:soak MySQL
 func TestAlterationThatRoundsCopiedValuesIsAGap(t *testing.T) {
 	onBoth(t, func(t *testing.T, server server) {
 		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY, v decimal(10, 2)); CREATE TABLE u (n int PRIMARY KEY); INSERT INTO t VALUES (1, 1.75)")

@@ -275,6 +275,7 @@ func TestAddressesAndUUIDsInTheLogHaveTheServersText(t *testing.T) {
 	wantServersText(t, newDatabase(t, server, "CREATE TABLE t (id serial, v uuid)"), uuids, "v", decodeString)
 }
 
+//tier:soak MySQL
 func TestEachCharacterSetIsReadAsTheServerDoes(t *testing.T) {
 	var all []rune
 	for char := range rune(0x10100) {

@@ -111,6 +111,7 @@ func TestInputConfiguration(t *testing.T) {
 	}
 }
 
+//tier:soak more_than_one_page
 func TestInputOnAServer(t *testing.T) {
 	t.Parallel()
 	server := harness.StartS3(t, harness.S3Version)

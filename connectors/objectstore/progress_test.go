@@ -79,6 +79,8 @@ func (s *fakeStore) download(_ context.Context, o blob.Object, span blob.Range) 
 func (*fakeStore) Close() error { return nil }
 
 // MQB_OBJECTS sets the number of objects.
+//
+//tier:soak
 func TestManyObjectsTakeBoundedMemory(t *testing.T) {
 	most, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_OBJECTS"), "10000"))
 	check(t, err)
