@@ -583,6 +583,8 @@ func TestADrainThatMayNotCountMessagesWaitsForThem(t *testing.T) {
 }
 
 // Hazard: large messages of a fast queue fill the memory while the output is slow.
+//
+//tier:soak
 func TestTheMessagesThatWaitForTheOutputAreLimitedInBytes(t *testing.T) {
 	t.Parallel()
 	server := harness.SQS(t)

@@ -123,6 +123,7 @@ func sendRandom(n int, queues ...*queue) {
 
 const copyDeduplicationID = `message_deduplication_id: "${metadata:mqb.src.copy.aws.deduplication_id}"`
 
+//tier:soak standard
 func TestAFaithfulCopyKeepsAllFields(t *testing.T) {
 	t.Parallel()
 	server := harness.SQS(t)
