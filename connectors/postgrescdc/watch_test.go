@@ -92,7 +92,7 @@ const (
 
 // Two routes read the same publication. One promises all rows, and the other one only changes.
 //
-//tier:soak a_.*|created.*|attached.*|detached.*|moved.*|made_logged|removal.*|renamed.*
+//tier:soak a_.*|created_.*|attached.*|detached.*|moved.*|made_logged|removal.*|renamed.*
 //tier:soak added_.*_its_rows|.*_vacuumed|replaced_.*|swapped|publication_made_again
 func TestWhatHappensToTablesIsFollowedOrReported(t *testing.T) {
 	t.Parallel()
