@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 type option func(*Config, *route.Spec)
 

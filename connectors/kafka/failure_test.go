@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestUnreachableBrokerIsAConnectionErrorSoon(t *testing.T) {
@@ -17,7 +17,7 @@ func TestUnreachableBrokerIsAConnectionErrorSoon(t *testing.T) {
 }
 
 func testUnreachableBroker(t testing.TB) {
-	addr := fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t))
+	addr := fmt.Sprintf("127.0.0.1:%d", testkit.FreePort(t))
 	s, err := newSource(&Config{URL: addr, Topic: "t", ConnectTimeout: time.Second}, &route.Spec{Name: "orders"})
 	if err != nil {
 		t.Fatal(err)
