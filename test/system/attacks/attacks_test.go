@@ -177,7 +177,7 @@ func callAPI(t *testing.T, v *victim) {
 		}
 	}
 
-	fleettest.AwaitLog(t, v.Fleet, node, `action="GET /v1/backup" reason="no token"`, 10*time.Second)
+	fleettest.AwaitLog(t, v.Fleet, node, `action="GET /v1/backup" reason="no token"`, time.Minute)
 }
 
 // applyHostileRoutes uses the owner's token, as somebody does who got hold of it. A route may

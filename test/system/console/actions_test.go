@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestTheOverviewNamesFiveCausesAndABadRecordIsFixedOnThePage(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)
@@ -65,6 +66,7 @@ func TestTheOverviewNamesFiveCausesAndABadRecordIsFixedOnThePage(t *testing.T) {
 	b.await(`tbody:not(.warning, .failed):has(a[href="/routes/bad_record"])`, `Running.*\s0$`)
 }
 
+//tier:soak
 func TestDeadLettersAreSearchedEditedReplayedAndDeleted(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)
@@ -124,6 +126,7 @@ func TestDeadLettersAreSearchedEditedReplayedAndDeleted(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestARouteIsFoundPausedTriedAndRolledBack(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)
@@ -165,6 +168,7 @@ func TestARouteIsFoundPausedTriedAndRolledBack(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestARollbackToAnotherInputAsksForThePosition(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)
@@ -185,13 +189,14 @@ func TestARollbackToAnotherInputAsksForThePosition(t *testing.T) {
 	b.await("main", "configuration of generation 1 again")
 }
 
+//tier:soak
 func TestANodeIsDrainedAndItsPartitionsMoveOnThePage(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, "")
 	fleettest.Must(t, f.Start("n1"))
 	fleettest.Must(t, f.Start("n2"))
 	fleettest.Must(t, f.Active(t.Context(), 2))
-	writeOrders(t, f.Dir)
+	feedOrders(t, f.Dir)
 	fleettest.Apply(t, f, fmt.Sprintf(ordersRoute, f.Dir, "2s"))
 	fleettest.Must(t, f.Until(t.Context(), patience, "n2 has partitions", func(l fleet.Leases) bool { return l.Count("running", "n2") > 0 }))
 
@@ -213,6 +218,7 @@ func TestANodeIsDrainedAndItsPartitionsMoveOnThePage(t *testing.T) {
 	b.await(`.choice [aria-current]`, "^1 h$")
 }
 
+//tier:soak
 func TestABrowserSignsInAndOut(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)

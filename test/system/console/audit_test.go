@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestADifferenceShowsEverywhereUntilItIsRepaired(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, "")

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestEachDatabaseNamesItsCausesOnBothSides(t *testing.T) {
 	t.Parallel()
 	mysql := harness.StartMySQL(t, "--performance-schema=ON") // the default, which the shared server turns off

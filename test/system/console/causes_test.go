@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 
+//tier:soak
 func TestABrokenRouteNamesItsCauseAndTheNextStep(t *testing.T) {
 	t.Parallel()
 	checkBreakages(t, fiveBreakages(t))

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestDroppedAndMissingFieldsShowEverywhereUntilTheyAreFixed(t *testing.T) {
 	t.Parallel()
 	node, database := startNode(t), harness.Postgres(t).NewDatabase(t)

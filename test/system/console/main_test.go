@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package console tests what people see of a cluster, with real nodes and servers.
 package console
 

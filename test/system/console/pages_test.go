@@ -13,9 +13,10 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
-// ordersRoute runs for longer than the test, in six partitions.
+// ordersRoute reads the six files of feedOrders, as fast as they grow.
 const ordersRoute = `routes:
   orders:
     input:
@@ -32,20 +33,17 @@ const ordersRoute = `routes:
     roll: {age: %[2]s}
 `
 
-func writeOrders(t *testing.T, dir string) {
+func feedOrders(t *testing.T, dir string) {
 	t.Helper()
-	for _, region := range []string{"berlin", "lisbon", "madrid", "oslo", "paris", "vienna"} {
-		var text strings.Builder
-		text.WriteString("id,email,card,amount,country\n")
-		for i := range 60_000 {
-			fmt.Fprintf(&text, "%d,customer%d@example.com,4111-%04d,%d.50,%s\n", i, i%97, i%1000, 7*i%200, []string{"DE", "FR", "US", "PT"}[i%4])
-		}
-
-		fleettest.Write(t, dir, "orders/"+region+".csv", text.String())
-	}
+	orders := growing.New(t, filepath.Join(dir, "orders"), 60, "id,email,card,amount,country", func(_, i int) string {
+		return fmt.Sprintf("%d,customer%d@example.com,4111-%04d,%d.50,%s", i, i%97, i%1000, 7*i%200, []string{"DE", "FR", "US", "PT"}[i%4])
+	})
+	orders.Add("berlin", "lisbon", "madrid", "oslo", "paris", "vienna")
 }
 
 // One cluster is empty, then healthy after a freeze, and then broken.
+//
+//tier:soak
 func TestEachPageInEachStateOfACluster(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, fleettest.Hooks)
@@ -127,7 +125,7 @@ func (b *browser) visit(state string, patterns map[string]string) {
 // freezeAWriter lets n3 freeze just before a write, and wakes it when others have its partitions.
 func freezeAWriter(t *testing.T, node *testNode, fired string) {
 	t.Helper()
-	writeOrders(t, node.Dir)
+	feedOrders(t, node.Dir)
 	fleettest.Apply(t, node.Fleet, fmt.Sprintf(ordersRoute, node.Dir, "1s"))
 	fleettest.AwaitFile(t, fired, patience)
 	node.MarkFrozen("n3")

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestATableThatLosesItsKeyShowsEverywhereUntilItIsFixed(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, "")

@@ -83,6 +83,8 @@ func TestValuesThatDoNotFitTheirColumnAreNamed(t *testing.T) {
 
 // If the broker is down when a route starts, the route retries with back-off and shows the reason.
 // When the broker comes back, the route continues by itself.
+//
+//tier:soak
 func TestUnreachableBrokerAtStartIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, fleettest.Hooks)

@@ -20,11 +20,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 // Hazard: an at-most-once input was settled once a second, so it moved prefetch_count messages a second.
+//
+//tier:soak
 func TestAQueueWithoutPersistenceIsAcknowledgedPromptly(t *testing.T) {
 	t.Parallel()
 	dir, lines := t.TempDir(), strings.Repeat("{}\n", 100)
@@ -69,6 +72,8 @@ func TestACopyFromRedisContinuesAfterABadRecord(t *testing.T) {
 }
 
 // Hazard: the ids in Kafka are random bytes, which other brokers refuse or damage.
+//
+//tier:soak
 func TestRecordsFromKafkaKeepTheirIDsInOtherBrokers(t *testing.T) {
 	t.Parallel()
 	const id = "ff000d0a80818283848586878889fefd"
@@ -236,6 +241,8 @@ func TestTwoRoutesMayNotShareAnMQTTClientID(t *testing.T) {
 }
 
 // Hazard: a partition that waits for its output is running, so nothing shows that it is stuck.
+//
+//tier:soak stuckleg
 func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
 	t.Parallel()
 	const retried = `nats: {url: %q, stream: %s, subject: %[2]s}, middlewares: [{retry: {max_attempts: 1000, max_interval_ms: 100}}]`
@@ -253,7 +260,7 @@ func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
 			fleettest.Start(t, f, "n1")
 			input := fleettest.Write(t, t.TempDir(), "in.jsonl", "1\n2\n")
 			fleettest.Apply(t, f, fmt.Sprintf("r: {input: {file: {path: %q}}, output: %s}", input, fmt.Sprintf(output, server.URL(), name)))
-			awaitDoctor(t, f, "running: nats: publish to "+name)
+			awaitOutput(t, f, "doctor", "running: nats: publish to "+name)
 			if leases, err := f.Ctl(t.Context(), "leases"); !strings.Contains(string(leases), "it is probably full") {
 				t.Errorf("leases: %v: %s", err, leases)
 			}
@@ -261,13 +268,15 @@ func TestARunningPartitionShowsWhyItsWritesFail(t *testing.T) {
 			full.MaxMsgs = -1
 			_, err = js.UpdateStream(t.Context(), full)
 			fleettest.Must(t, err)
-			awaitDoctor(t, f, "route r: partitions: 1 done")
+			awaitOutput(t, f, "doctor", "route r: partitions: 1 done")
 		})
 	}
 }
 
 // Hazard: while the output refuses writes, runs restart without a pause, and each one uses up a
 // delivery that the broker allows.
+//
+//tier:soak fanout
 func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
 	t.Parallel()
 	server := harness.NATS(t)
@@ -297,14 +306,8 @@ func TestAQueueWaitsForAnOutputThatRefusesWrites(t *testing.T) {
 			f := fleettest.New(t, "")
 			fleettest.Start(t, f, "n1")
 			fleettest.Apply(t, f, fmt.Sprintf("r: {give_up_after: 1s, input: {nats: {url: %q, stream: refused, consumer: %s}}, output: {"+output+"}}", server.URL(), name, service.URL))
-			harness.Eventually(t, 30*time.Second, func() error {
-				if leases, _ := f.Ctl(t.Context(), "leases"); !strings.Contains(string(leases), "quarantined") {
-					return errors.New(string(leases))
-				}
-
-				return nil
-			})
-			fleettest.AwaitLog(t, f, "n1", "max_deliver", time.Second)
+			fleettest.Must(t, f.Until(t.Context(), time.Minute, "r gives up", func(l fleet.Leases) bool { return l.Count("quarantined", "") == 1 }))
+			fleettest.AwaitLog(t, f, "n1", "max_deliver", time.Minute)
 
 			isUp.Store(true)
 			harness.Eventually(t, 30*time.Second, func() error {
@@ -332,8 +335,8 @@ func TestARunningPartitionShowsWhyItsAcknowledgementsFail(t *testing.T) {
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1")
 	fleettest.Apply(t, f, fmt.Sprintf("r: {input: {redis_streams: {url: %q, stream: s, read_from_start: true}}}", server.URL()))
-	awaitDoctor(t, f, "running: ", "acknowledge entries of s")
+	awaitOutput(t, f, "doctor", "running: ", "acknowledge entries of s")
 
 	send("ACL", "SETUSER", "default", "+xack")
-	awaitDoctor(t, f, "route r: partitions: 1 running", " 0 failures")
+	awaitOutput(t, f, "doctor", "route r: partitions: 1 running", " 0 failures")
 }

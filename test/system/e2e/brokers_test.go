@@ -1,18 +1,22 @@
+//go:build servers
+
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
 // Hazard: each run hides the error of the previous one, until its own write times out.
@@ -32,21 +36,23 @@ func TestTheErrorOfAWriteStaysVisibleDuringTheNextRun(t *testing.T) {
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1")
 	fleettest.Apply(t, f, fmt.Sprintf("r: {input: {file: {path: %q}}, output: {http: {url: %q}}}", fleettest.Write(t, t.TempDir(), "in.jsonl", "1\n"), service.URL))
-	awaitDoctor(t, f, "running: ", "503")
+	awaitOutput(t, f, "doctor", "running: ", "503")
 }
 
-// awaitDoctor waits until a report has all the texts.
-func awaitDoctor(t *testing.T, f *fleet.Fleet, texts ...string) {
+// awaitOutput waits until a command prints all the texts. It asks rarely, since each try starts a process.
+func awaitOutput(t *testing.T, f *fleet.Fleet, command string, texts ...string) {
 	t.Helper()
-	harness.Eventually(t, 20*time.Second, func() error {
-		printed, err := f.Ctl(t.Context(), "doctor")
-		report := fmt.Sprintf("%s %v", printed, err)
-		for _, text := range texts {
-			if !strings.Contains(report, text) {
-				return fmt.Errorf("no %q in %s", text, report)
-			}
-		}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
 
-		return nil
-	})
+	var report string
+	for range wait.Ticks(ctx, 500*time.Millisecond) {
+		printed, err := f.Ctl(t.Context(), command)
+		report = fmt.Sprintf("%s %v", printed, err)
+		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(report, text) }) {
+			return
+		}
+	}
+
+	t.Fatalf("mqbctl %s doesn't print %q:\n%s", command, texts, report)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
@@ -33,6 +34,7 @@ func TestPostgresChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
 	})
 }
 
+//tier:soak
 func TestMySQLChangesArriveOnceThroughFiveKillsAndAFreeze(t *testing.T) {
 	t.Parallel()
 	server := harness.MariaDB(t)
@@ -61,11 +63,11 @@ type changingTable struct {
 	exec          func(ctx context.Context) func(query string) error
 }
 
-// testChangesArriveOnce makes 200,000 changes in transactions of 1 to 50,000. Meanwhile the owner
+// testChangesArriveOnce keeps making changes in transactions of 1 to 50,000. Meanwhile the owner
 // of the route is killed five times, and a frozen owner wakes up. Each change must arrive once, and
 // those of a key in the order of their commits.
 func testChangesArriveOnce(t *testing.T, table changingTable) {
-	const keys, changes, kills = 50_000, 200_000, 5
+	const keys, kills = 50_000, 5
 	ctx := t.Context()
 	to := table.output
 	harness.PostgresExec(t, to, "CREATE TABLE t (ord bigserial, id int, v int)")
@@ -83,8 +85,7 @@ func testChangesArriveOnce(t *testing.T, table changingTable) {
 `, table.input, to))
 	fleettest.Must(t, f.Until(ctx, time.Minute, "the route runs", func(l fleet.Leases) bool { return l.Count("running", "") == 1 }))
 
-	written := make(chan error, 1)
-	go func() { written <- writeChanges(table.exec(ctx), table.insert, keys, changes) }()
+	stop := feedChanges(t, table.exec(ctx), table.insert, keys)
 	owner := func() (name string) {
 		fleettest.Must(t, fleet.Eventually(ctx, time.Minute, func() error {
 			l, err := f.Leases(ctx) // the node that is asked may still be starting
@@ -93,12 +94,12 @@ func testChangesArriveOnce(t *testing.T, table changingTable) {
 		}))
 		return name
 	}
-	arrived := func() int { return harness.PostgresValue[int](t, to, "SELECT count(*) FROM t") }
+	arrived := rowCounter(t, to, "t")
 	progress := func() {
 		t.Helper()
 		before := arrived()
 		fleettest.Must(t, fleet.Eventually(ctx, time.Minute, func() error {
-			if arrived() == before && before < changes {
+			if arrived() == before {
 				return fmt.Errorf("still %d changes", before)
 			}
 
@@ -121,7 +122,7 @@ func testChangesArriveOnce(t *testing.T, table changingTable) {
 	}
 
 	t.Logf("%d changes had arrived after the last kill", arrived())
-	fleettest.Must(t, <-written)
+	changes := stop()
 	fleettest.Must(t, fleet.Eventually(ctx, time.Minute, func() error {
 		if n := arrived(); n < changes {
 			return fmt.Errorf("%d of %d changes", n, changes)
@@ -139,26 +140,22 @@ func testChangesArriveOnce(t *testing.T, table changingTable) {
 	fleettest.NoNoise(t, f, frozen)
 }
 
-// writeChanges inserts all keys in one transaction. Then it updates them in transactions of many
-// sizes. v counts the changes of a key from 1.
-func writeChanges(exec func(query string) error, insert string, keys, changes int) error {
-	if err := exec(fmt.Sprintf(insert, keys)); err != nil {
-		return err
+// feedChanges inserts all keys in one transaction. Then it updates them in transactions of many
+// sizes, until it is stopped. v counts the changes of a key from 1.
+func feedChanges(t *testing.T, exec func(query string) error, insert string, keys int) (stop func() (changes int)) {
+	fleettest.Must(t, exec(fmt.Sprintf(insert, keys)))
+
+	changes, sizes := keys, []int{1, 7, 1, 300, 40, 1, 2000, 1, 90, 1}
+	stopFeed := testkit.Feed(t, 100*time.Millisecond, func(round int) error {
+		size := sizes[round%len(sizes)]
+		first := changes * 7 % (keys - size)
+		changes += size
+
+		return exec(fmt.Sprintf("UPDATE t SET v = v + 1 WHERE id >= %d AND id < %d", first, first+size))
+	})
+
+	return func() int {
+		stopFeed()
+		return changes
 	}
-
-	tick := time.NewTicker(40 * time.Millisecond)
-	defer tick.Stop()
-	sizes := []int{1, 7, 1, 300, 40, 1, 2000, 1, 90, 1}
-	for done, i := keys, 0; done < changes; i++ {
-		size := min(sizes[i%len(sizes)], changes-done)
-		first := done * 7 % (keys - size)
-		if err := exec(fmt.Sprintf("UPDATE t SET v = v + 1 WHERE id >= %d AND id < %d", first, first+size)); err != nil {
-			return err
-		}
-
-		done += size
-		<-tick.C
-	}
-
-	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // table is an empty table of a new database, with the column id.
@@ -20,6 +21,20 @@ func newTable(url string, value func(query string) int) table {
 		fmt.Sprintf("sqlx: {url: %q, table: t, columns: auto, auto_create_table: true}", url),
 		func() (int, int) { return value("SELECT count(*) FROM t"), value("SELECT count(DISTINCT id) FROM t") },
 	}
+}
+
+// routeFrom returns the exactly-once route r from growing files to the table.
+func (output table) routeFrom(in *growing.Files) string {
+	return in.Paced(fmt.Sprintf(`routes:
+  r:
+    input:
+      file: {path: %q, format: csv}
+    output: {%s}
+    batch_size: 50
+    checkpoint_interval: 10ms
+    required_delivery: exactly-once
+    shared_storage: true
+`, in.Pattern, output.output))
 }
 
 // sqliteTable leaves it to the route to create the table.

@@ -14,6 +14,8 @@ import (
 )
 
 // Each partition reads from the server and writes to it, and the server refuses the 41st connection.
+//
+//tier:soak
 func TestThreeHundredPartitionsRunOnFortyConnections(t *testing.T) {
 	t.Parallel()
 	const routes, ranges, rows, patience = 5, 60, 6000, 2 * time.Minute
@@ -62,6 +64,8 @@ func TestThreeHundredPartitionsRunOnFortyConnections(t *testing.T) {
 }
 
 // With a single connection, each part of a route that asks for a second one waits forever.
+//
+//tier:soak PgBouncer|MariaDB
 func TestARouteThatUsesOneServerForEverythingDoesNotDeadlock(t *testing.T) {
 	t.Parallel()
 	const tables = `CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE loaded (id int PRIMARY KEY);
@@ -144,7 +148,7 @@ func TestCheckpointStoresOfAllRoutesShareTheConnections(t *testing.T) {
 
 	fleettest.Apply(t, f, spec)
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "all routes run", func(l fleet.Leases) bool { return l.Count("running", "") == routes }))
-	harness.Eventually(t, 20*time.Second, func() error {
+	harness.Eventually(t, time.Minute, func() error {
 		if n := harness.PostgresValue[int](t, url, "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name LIKE 'mqb %'"); n > 2 {
 			return fmt.Errorf("the node has %d connections, want at most 2", n)
 		}

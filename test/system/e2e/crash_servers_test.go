@@ -15,9 +15,12 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The table refuses some records, and changes its constraint between runs. The run is killed ten
+// The table refuses some records, and changes its constraint between runs. The run is killed several
 // times around the dead letters. Each record must be either in the table once or in the dlq. A
 // letter may occur twice, with the same id.
+//
+//tier:soak table_.*
+//tier:soak file/dlq.verdicts-committed|tx.before-fence
 func TestKillAroundDeadLettersPutsNoRecordInBothPlacesOrInNone(t *testing.T) {
 	t.Parallel()
 	pg := harness.Postgres(t)

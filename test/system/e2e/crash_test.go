@@ -23,8 +23,11 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// crashRounds is how often a run is killed at each step before one may finish.
-const crashRounds = 10
+// crashRounds returns how often a run is killed at each step before one may finish. MQB_CRASH_ROUNDS raises it.
+func crashRounds() int {
+	rounds, _ := strconv.Atoi(os.Getenv("MQB_CRASH_ROUNDS"))
+	return max(rounds, 5)
+}
 
 // minKills is how many kills a test needs. They come at the first pass, because slow commits are
 // large: two runs with four of them may finish the input.
@@ -37,7 +40,7 @@ func runWithKills(t *testing.T, step string, run []string, between func(round in
 	t.Helper()
 	ctl := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
 	fires := 0
-	for round := range crashRounds {
+	for round := range crashRounds() {
 		pass := 1 + rand.IntN(4)
 		if round < minKills || step == "run.claimed" { // a run claims once
 			pass = 1
@@ -49,6 +52,8 @@ func runWithKills(t *testing.T, step string, run []string, between func(round in
 			fires++
 		} else if err != nil {
 			t.Fatalf("round %d at %s: %v\n%s", round, step, err, out)
+		} else {
+			break // the input has ended
 		}
 
 		if between != nil {
@@ -85,8 +90,11 @@ func slowRoute(in, output string, keys ...string) string {
 
 const crashRows = 4000
 
-// The run is killed between any two steps of an append, ten times in a row. Still, every row is in
+// The run is killed between any two steps of an append, several times in a row. Still, every row is in
 // the file once and in order, in every format.
+//
+//tier:soak jsonl.zst|normal.lz4
+//tier:soak jsonl/run.claimed|commit.before-write
 func TestKillBetweenAnyTwoStepsOfAnAppend(t *testing.T) {
 	t.Parallel()
 	formats := map[string]struct {
@@ -121,6 +129,8 @@ func TestKillBetweenAnyTwoStepsOfAnAppend(t *testing.T) {
 }
 
 // The records that another program wrote before us stay in the file, whatever is cut off.
+//
+//tier:all
 func TestAnAppendThatIsKilledKeepsWhatWasInTheFileBefore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

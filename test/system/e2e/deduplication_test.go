@@ -15,6 +15,9 @@ import (
 
 // Keys come once, twice in a row, or again much later. A key that is stored without its row would
 // lose the row, and a row without its key would be doubled.
+//
+//tier:soak tx.before-fence
+//tier:soak tx.committed/(MariaDB|SQLite)_with_its_keys
 func TestDeduplicationWritesEachKeyOnceThroughKills(t *testing.T) {
 	t.Parallel()
 	const keys = 3000

@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -233,15 +235,15 @@ model:
 	},
 }
 
+//tier:soak amqp|aws|clickhouse
 func TestConfigurationsOfMQBridgeRun(t *testing.T) {
-	harness.LocalCases(t, "search|file|grpc|http|memory|openai|qdrant|reader|stream.buffer|typesense|websocket|zeromq")
 	t.Parallel()
 	// mq-bridge has no mysql_cdc and no sync. TestKillAroundObjects… reads the objects of object_store, and the
 	// package of ibmmq has a test like this one.
 	tested := []string{"ibmmq", "mysql_cdc", "object_store", "sync"}
 	for _, c := range bridgeConfigurations {
 		tested = append(tested, strings.Fields(c.endpoints)...)
-		harness.RunCase(t, c.endpoints, c.run)
+		t.Run(c.endpoints, c.run)
 	}
 
 	for _, name := range builtin.Registry().EndpointNames() {

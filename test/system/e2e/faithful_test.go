@@ -32,6 +32,8 @@ func copyFaithfully(t *testing.T, dir, from, to string) (dropped []string) {
 }
 
 // A message of RabbitMQ, which has the most properties, goes through another system and back.
+//
+//tier:soak
 func TestAcrossSystemsAPropertyIsKeptOrCounted(t *testing.T) {
 	t.Parallel()
 	sent := amqp091.Publishing{

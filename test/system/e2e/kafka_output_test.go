@@ -22,6 +22,8 @@ import (
 
 // The run is killed at each step of writing to Kafka, early and late. Nothing is lost, as the route
 // promises, and repeats have the same id.
+//
+//tier:soak run.claimed|kafka.buffered|commit.before-write|after.position-committed
 func TestKillAtAnyStepOfWritingToKafkaLosesNothing(t *testing.T) {
 	t.Parallel()
 	kafka := harness.Kafka(t)
@@ -39,6 +41,8 @@ func TestKillAtAnyStepOfWritingToKafkaLosesNothing(t *testing.T) {
 
 // Records that a topic refuses go to another topic, and all others are written. The run is killed
 // around the dead letters. No letter is missing, and repeated letters have the same id.
+//
+//tier:soak .*@[23]|nothing_is_killed
 func TestWhatKafkaRefusesIsDeadLetteredInKafkaWhateverIsKilled(t *testing.T) {
 	t.Parallel()
 	const rows = 1000
@@ -172,7 +176,7 @@ func checkTopic(t *testing.T, kafka *harness.KafkaBroker, topic string, n int) {
 	}
 
 	// A run repeats the few batches that it wrote after its last commit.
-	if starts > crashRounds || repeats >= n {
+	if starts > crashRounds() || repeats >= n {
 		t.Errorf("%d rows are there twice, after %d steps back", repeats, starts)
 	}
 }

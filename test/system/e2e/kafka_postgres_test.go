@@ -3,31 +3,35 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
-	"strconv"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// Three nodes move a million records from a real broker into a real database. Each record must have
+// Three nodes move records from a real broker into a real database. Each record must have
 // one row, in order.
+//
+//tier:soak million
 func TestKafkaToPostgresExactlyOnceThroughKillFreezeAndFreezeInsideTransaction(t *testing.T) {
-	const records = 1_000_000
+	t.Run("thousands", func(t *testing.T) { testKafkaToPostgres(t, 10_000) })
+	t.Run("million", func(t *testing.T) { testKafkaToPostgres(t, 1_000_000) })
+}
+
+func testKafkaToPostgres(t *testing.T, minRecords int) {
 	db := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, db, `CREATE TABLE orders (ord bigserial, id bigint NOT NULL, p int NOT NULL, seq bigint NOT NULL, note text)`)
 	output := fmt.Sprintf(`sqlx:
         url: "%s"
         insert_query: "INSERT INTO orders (id, p, seq, note) VALUES (${payload:id}, ${payload:p}, ${payload:seq}, ${payload:note})"
         bulk_copy: true`, db)
-	moveThroughAttacks(t, harness.Kafka(t), output, records, func() int { return harness.PostgresValue[int](t, db, `SELECT count(*) FROM orders`) })
+	records := moveThroughAttacks(t, harness.Kafka(t), output, minRecords, rowCounter(t, db, "orders"))
 
 	harness.ReportOutcome(t, "PostgreSQL", clusterAttacks, records,
 		harness.PostgresValue[int](t, db, `SELECT count(*) FROM orders`), harness.PostgresValue[int](t, db, `SELECT count(DISTINCT id) FROM orders`))
@@ -39,11 +43,12 @@ func TestKafkaToPostgresExactlyOnceThroughKillFreezeAndFreezeInsideTransaction(t
 
 // The same between two topics of Kafka. A consumer that reads committed records must see each one
 // once.
+//
+//tier:soak
 func TestKafkaToKafkaExactlyOnceThroughKillFreezeAndFreezeInsideTransaction(t *testing.T) {
-	const records = 200_000
 	kafka := harness.Kafka(t)
 	out := kafkaTable(t, kafka)
-	moveThroughAttacks(t, kafka, out.output, records, func() int { rows, _ := out.count(); return rows })
+	records := moveThroughAttacks(t, kafka, out.output, 200_000, func() int { rows, _ := out.count(); return rows })
 
 	rows, ids := out.count()
 	harness.ReportOutcome(t, "Kafka", clusterAttacks, records, rows, ids)
@@ -53,8 +58,8 @@ const clusterAttacks = "nodes killed, frozen, and frozen in a transaction"
 
 // moveThroughAttacks moves records from a topic to an output with three nodes. The busiest owner is
 // killed, another one is frozen, and a third one freezes inside its transaction. Every record read
-// must be accounted for (invariant 4).
-func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string, records int, count func() int) {
+// must be accounted for (invariant 4). It returns the number of records.
+func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string, minRecords int, count func() int) (records int) {
 	t.Helper()
 	const partitions = 8
 	ctx := t.Context()
@@ -62,7 +67,7 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	f := fleettest.New(t, fleettest.Hooks)
 	fleettest.Must(t, f.Start("n1"))
 	fleettest.Must(t, f.Start("n2"))
-	env, fired := fleettest.Hooked(t, "tx.rows-sent@150=stop")
+	env, fired := fleettest.Hooked(t, "tx.rows-sent@40=stop")
 	fleettest.Must(t, f.Start("n3", env...))
 	fleettest.Must(t, f.Voters(ctx, 3))
 	fleettest.Apply(t, f, fmt.Sprintf(`routes:
@@ -75,11 +80,11 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 `, kafka.Addr, topic, topic, output))
 	fleettest.Must(t, f.Until(ctx, time.Minute, "every partition runs", func(l fleet.Leases) bool { return l.Count("running", "") == partitions }))
 
-	produced, attacked := make(chan error, 1), make(chan struct{})
-	go func() { produced <- produce(ctx, kafka, topic, partitions, records, attacked) }()
+	perRound := max(100, minRecords/500)
+	stop := feedTopic(t, kafka, topic, partitions, perRound)
 	landed := func(n int) {
 		t.Helper()
-		fleettest.Must(t, fleet.Eventually(ctx, 2*time.Minute, func() error {
+		fleettest.Must(t, fleet.Eventually(ctx, 5*time.Minute, func() error {
 			if got := count(); got < n {
 				return fmt.Errorf("%d of %d rows", got, n)
 			}
@@ -100,7 +105,7 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	fleettest.AwaitFile(t, fired, time.Minute)
 	f.MarkFrozen("n3")
 	moved("n3")
-	landed(count() + records/50) // the successors write although the zombie held its session
+	landed(count() + minRecords/50) // the successors write although the zombie held its session
 	f.Thaw("n3")
 
 	victim := leases().Busiest("n3")
@@ -114,8 +119,8 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	moved(frozen)
 	f.Thaw(frozen)
 
-	close(attacked)
-	fleettest.Must(t, <-produced)
+	landed(minRecords)
+	records = stop() * perRound
 	landed(records)
 	var sum map[string]int64
 	fleettest.Must(t, f.Until(ctx, time.Minute, "the counters add up", func(l fleet.Leases) bool {
@@ -130,45 +135,21 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	}))
 	t.Logf("counters of the last owners: %v", sum)
 	fleettest.NoNoise(t, f, "n3", frozen)
+
+	return records
 }
 
-// produce spreads records evenly over the partitions. Ids are unique, and seq counts within a partition.
-// Until finish is closed, each tick sends only a share of the rest, so some are left however slow the test is.
-func produce(ctx context.Context, kafka *harness.KafkaBroker, topic string, partitions, records int, finish <-chan struct{}) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(kafka.Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(100_000))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	var failed sync.Map
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for sent := 0; sent < records; {
-		due := records
-		select {
-		case <-tick.C:
-			due = sent + (records-sent)/500
-		case <-finish:
-		case <-ctx.Done():
-			return ctx.Err()
+// feedTopic spreads records evenly over the partitions. Ids are unique, and seq counts within a partition.
+func feedTopic(t *testing.T, kafka *harness.KafkaBroker, topic string, partitions, perRound int) (stop func() (rounds int)) {
+	client := kafka.Client(t)
+
+	return testkit.Feed(t, 100*time.Millisecond, func(round int) error {
+		var records []*kgo.Record
+		for n := round * perRound; n < (round+1)*perRound; n++ {
+			value := fmt.Appendf(nil, `{"id":%d,"p":%d,"seq":%d,"note":"order \"%d\" of many"}`, n+1, n%partitions, n/partitions, n)
+			records = append(records, &kgo.Record{Topic: topic, Partition: int32(n % partitions), Value: value})
 		}
 
-		for ; sent < due; sent++ {
-			p := sent % partitions
-			value := []byte(`{"id":` + strconv.Itoa(sent+1) + `,"p":` + strconv.Itoa(p) + `,"seq":` + strconv.Itoa(sent/partitions) + `,"note":"order \"` + strconv.Itoa(sent) + `\" of many"}`)
-			client.Produce(ctx, &kgo.Record{Topic: topic, Partition: int32(p), Value: value}, func(_ *kgo.Record, err error) {
-				if err != nil {
-					failed.Store(err.Error(), true)
-				}
-			})
-		}
-	}
-
-	if err := client.Flush(ctx); err != nil {
-		return err
-	}
-
-	failed.Range(func(k, _ any) bool { err = fmt.Errorf("produce: %v", k); return false })
-	return err
+		return client.ProduceSync(t.Context(), records...).FirstErr()
+	})
 }

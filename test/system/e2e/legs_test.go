@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // A route has a fast and a slow directory of parts, a table and a service. Owners are killed and
@@ -27,12 +28,11 @@ import (
 // at-least-once, may get some twice.
 func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 	t.Parallel()
-	const rows = 12000
 	url := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, url, "CREATE TABLE orders (id bigint, note text)")
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1", "n2", "n3")
-	in := fleettest.CSV(t, f.Dir, "in.csv", 1, 4000)
+	in := growing.CSV(t, f.Dir, 1, 200)
 	service := &counter{requests: map[string]int{}}
 	server := httptest.NewServer(service)
 	defer server.Close()
@@ -41,69 +41,67 @@ func TestEachOutputOfAFanoutEndsExactlyAsPromised(t *testing.T) {
 		return fmt.Sprintf("        - {name: %s, file: {path: %q, format: raw, name_by: source_position}%s}\n", name, out(name), more)
 	}
 	spec := func(legs ...string) string {
-		return fmt.Sprintf(`routes:
+		return in.Paced(fmt.Sprintf(`routes:
   r:
-    input: {file: {path: %q, format: csv}, middlewares: [{limiter: {messages_per_second: 800}}]}
+    input:
+      file: {path: %q, format: csv}
     output:
       fanout:
         - {name: table, sqlx: {url: %q, table: orders, columns: auto}}
         - {name: service, http: {url: %q}}
 %s    shared_storage: true
-    batch_size: 50
+    batch_size: 20
     roll: {age: 300ms}
-`, in, url, server.URL, strings.Join(legs, ""))
+`, in.Pattern, url, server.URL, strings.Join(legs, "")))
 	}
-	slow := parts("slow", ", middlewares: [{limiter: {messages_per_second: 700}}]")
+	slow := parts("slow", ", middlewares: [{limiter: {messages_per_second: 175}}]")
 	fleettest.Apply(t, f, spec(parts("archive", ""), slow))
 
-	awaitRecord := func(n int) (last fleet.Lease) {
+	position := 0
+	awaitProgress := func() (last fleet.Lease) {
 		t.Helper()
+		n := position + 200
 		fleettest.Must(t, f.Until(t.Context(), time.Minute, fmt.Sprintf("record %d is written", n), func(l fleet.Leases) bool {
 			if l.Count("running", "")+l.Count("done", "") != 1 {
 				return false
 			}
 
 			last = l[0]
-			at, _ := strconv.Atoi(last.Position)
-			return at >= n
+			position, _ = strconv.Atoi(last.Position)
+			return position >= n
 		}))
 		return last
 	}
-	killed := awaitRecord(500).Owner
+	killed := awaitProgress().Owner
 	f.Kill(killed)
 	fleettest.Must(t, f.MovedFrom(t.Context(), killed, 1))
 	fleettest.Must(t, f.Start(killed)) // two of three nodes must live
 	fleettest.Must(t, f.Voters(t.Context(), 3))
 
-	fleettest.GrowCSV(t, in, 4001, 4000)
-	frozen := awaitRecord(4500).Owner
+	frozen := awaitProgress().Owner
 	f.Freeze(frozen)
 	fleettest.Must(t, f.MovedFrom(t.Context(), frozen, 1))
 	f.Thaw(frozen)
 
-	fleettest.GrowCSV(t, in, 8001, 3500)
-	epoch := awaitRecord(8100).Epoch
+	epoch := awaitProgress().Epoch
 	fleettest.Apply(t, f, spec(parts("renamed", ""), slow, parts("late", "")))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "the changed route runs", func(l fleet.Leases) bool { return len(l) == 1 && l[0].Epoch > epoch }))
 
-	fleettest.GrowCSV(t, in, 11501, rows-11500)
-	awaitRecord(rows)
-	fleettest.Done(t, f, 1, time.Minute)
-
+	rows := int64(in.Finish(f, "r"))
 	fleettest.CheckParts(t, out("slow"), rows)
 	if got := harness.PostgresValue[string](t, url, "SELECT count(*) || ' rows, ' || count(DISTINCT id) || ' ids' FROM orders"); got != fmt.Sprintf("%d rows, %d ids", rows, rows) {
 		t.Errorf("the table has %s", got)
 	}
 
 	service.mu.Lock()
-	if len(service.requests) != rows {
+	if int64(len(service.requests)) != rows {
 		t.Errorf("the service got %d of %d records", len(service.requests), rows)
 	}
 
 	service.mu.Unlock()
 	until := checkRange(t, out("archive"), rows)
 	for _, name := range []string{"renamed", "late"} {
-		if from := rows - checkRange(t, out(name), rows); from > until || from < 4000 || from == rows {
+		if from := rows - checkRange(t, out(name), rows); from > until || from < int64(position) || from == rows {
 			t.Errorf("%s begins at record %d, and the output that it replaces ended at %d", name, from, until)
 		}
 	}

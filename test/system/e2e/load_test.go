@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -6,26 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
-
-// awaitOutput waits until a command prints text.
-func awaitOutput(t *testing.T, f *fleet.Fleet, text string, args ...string) {
-	t.Helper()
-	fleettest.Must(t, fleet.Eventually(t.Context(), 2*time.Minute, func() error {
-		out, err := f.Ctl(t.Context(), args...)
-		if !strings.Contains(string(out), text) {
-			return fmt.Errorf("mqbctl %s doesn't print %q: %v\n%s", args[0], text, err, out)
-		}
-
-		return nil
-	}))
-}
 
 // awaitLoads waits until that many partitions have a load.
 func awaitLoads(t *testing.T, f *fleet.Fleet, want int) {
@@ -51,16 +40,17 @@ func awaitLoads(t *testing.T, f *fleet.Fleet, want int) {
 }
 
 // Each node that joins or returns takes a busy route. In the soak, nodes are also frozen and killed.
+//
+//tier:soak
 func TestRecordsArriveOnceWhileLoadMovesPartitions(t *testing.T) {
 	t.Parallel()
 	strikes, _ := strconv.Atoi(os.Getenv("MQB_LOAD_STRIKES"))
-	rows := 90_000 * (1 + strikes) // five minutes for each
 	f := fleettest.New(t, "")
 	fleettest.Start(t, f, "n1")
 
-	busy, in := []string{"b0", "b1", "b2"}, fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
+	busy, in := []string{"b0", "b1", "b2"}, growing.CSV(t, f.Dir, 1, 300)
 	for _, name := range busy {
-		fleettest.Apply(t, f, fleettest.Paced(fleettest.Parts(name, in, filepath.Join(f.Dir, name), "batch_size: 100", "roll: {age: 500ms}"), 300))
+		fleettest.Apply(t, f, in.Parts(name, filepath.Join(f.Dir, name), "batch_size: 100", "roll: {age: 500ms}"))
 	}
 
 	for i := range 6 {
@@ -69,7 +59,7 @@ func TestRecordsArriveOnceWhileLoadMovesPartitions(t *testing.T) {
 
 	fleettest.Apply(t, f, fleettest.Parts("idle", filepath.Join(f.Dir, "idle/*.csv"), filepath.Join(f.Dir, "nothing")))
 	awaitLoads(t, f, len(busy))
-	awaitOutput(t, f, "would another node help? no", "doctor")
+	awaitOutput(t, f, "doctor", "would another node help? no")
 
 	awaitSpread := func() {
 		t.Helper()
@@ -88,7 +78,7 @@ func TestRecordsArriveOnceWhileLoadMovesPartitions(t *testing.T) {
 	fleettest.Must(t, f.Start("n3"))
 	fleettest.Members(t, f, 3)
 	awaitSpread()
-	awaitOutput(t, f, "had no work", "events")
+	awaitOutput(t, f, "events", "had no work")
 
 	for strike := range strikes {
 		frozen, killed := fmt.Sprint("n", 1+(strike+1)%3), fmt.Sprint("n", 1+(strike+2)%3)
@@ -101,12 +91,13 @@ func TestRecordsArriveOnceWhileLoadMovesPartitions(t *testing.T) {
 		awaitSpread()
 	}
 
+	in.Stop()
 	for _, name := range busy {
-		fleettest.Apply(t, f, fleettest.Parts(name, in, filepath.Join(f.Dir, name)))
+		fleettest.Apply(t, f, fleettest.Parts(name, in.Pattern, filepath.Join(f.Dir, name)))
 	}
 
 	fleettest.Done(t, f, 9, 2*time.Minute)
 	for _, name := range busy {
-		fleettest.CheckParts(t, filepath.Join(f.Dir, name), int64(rows))
+		in.CheckParts(f, name, filepath.Join(f.Dir, name))
 	}
 }

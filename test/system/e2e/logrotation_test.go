@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -11,15 +13,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 
-// loggingProgram writes numbered lines to a log without a pause.
+// loggingProgram writes numbered lines to a log until it is stopped.
 type loggingProgram struct {
-	path  string
-	stop  chan struct{}
-	ended chan struct{}
+	path string
+	stop func() int
 
 	mu      sync.Mutex // held while a line is written
 	f       *os.File
@@ -30,21 +32,13 @@ type loggingProgram struct {
 
 func startLogging(t *testing.T, path string) *loggingProgram {
 	t.Helper()
-	p := &loggingProgram{path: path, stop: make(chan struct{}), ended: make(chan struct{})}
+	p := &loggingProgram{path: path}
 	fleettest.Must(t, p.reopen())
-	go func() {
-		defer close(p.ended)
-		pace := time.NewTicker(time.Millisecond)
-		defer pace.Stop()
-		for {
-			select {
-			case <-p.stop:
-				return
-			case <-pace.C:
-				p.write(10)
-			}
-		}
-	}()
+	p.stop = testkit.Feed(t, 5*time.Millisecond, func(int) error {
+		p.write(10)
+		return nil
+	})
+
 	return p
 }
 
@@ -115,6 +109,7 @@ func (p *loggingProgram) copyAndEmpty(t *testing.T) {
 	fleettest.Must(t, p.f.Truncate(0))
 }
 
+//tier:soak renamed|copied_and_emptied,.*
 func TestALogThatIsRotatedTenTimesWhileItsReaderIsKilledArrivesOnce(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -128,7 +123,7 @@ func TestALogThatIsRotatedTenTimesWhileItsReaderIsKilledArrivesOnce(t *testing.T
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			dir := t.TempDir()
+			dir, ctl := t.TempDir(), filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
 			fleettest.Must(t, os.Mkdir(filepath.Join(dir, "logs"), 0o755))
 			out := filepath.Join(dir, "out.log")
 			spec := fleettest.Write(t, dir, "spec.yaml", fmt.Sprintf("routes:\n  r:\n    input: {file: {path: %q, format: raw}}\n    output: {file: {path: %q, format: raw}}\n    checkpoint_interval: 50ms\n    required_delivery: exactly-once\n",
@@ -143,7 +138,7 @@ func TestALogThatIsRotatedTenTimesWhileItsReaderIsKilledArrivesOnce(t *testing.T
 				}
 			})
 			start := func() (kill func()) {
-				cmd := exec.Command(filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl"), "run", spec, "--follow", "--data-dir", filepath.Join(dir, "state"))
+				cmd := exec.Command(ctl, "run", spec, "--follow", "--data-dir", filepath.Join(dir, "state"))
 				cmd.Stdout, cmd.Stderr = log, log
 				fleettest.Must(t, cmd.Start())
 				kill = sync.OnceFunc(func() {
@@ -174,8 +169,6 @@ func TestALogThatIsRotatedTenTimesWhileItsReaderIsKilledArrivesOnce(t *testing.T
 			}
 
 			program := startLogging(t, filepath.Join(dir, "logs", "app.log"))
-			stop := sync.OnceFunc(func() { close(program.stop); <-program.ended })
-			t.Cleanup(stop)
 			for range 3 {
 				kill := start()
 				for range 2 {
@@ -190,7 +183,7 @@ func TestALogThatIsRotatedTenTimesWhileItsReaderIsKilledArrivesOnce(t *testing.T
 			kill := start()
 			grown()
 			c.testRotation(program, t)
-			stop()
+			program.stop()
 			fleettest.Must(t, program.err)
 			var want bytes.Buffer
 			for i := range program.lines {

@@ -12,7 +12,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	harness.RunAtOnce(3)
+	harness.RunAtOnce(4)
 	harness.Main(m)
 }
 

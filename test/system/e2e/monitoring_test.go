@@ -20,7 +20,7 @@ import (
 )
 
 // metricsOf reads the metrics of a node.
-func metricsOf(t *testing.T, f *fleet.Fleet, node string) (string, error) {
+func metricsOf(t testing.TB, f *fleet.Fleet, node string) (string, error) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+f.Addr(node)+"/metrics", nil)
 	if err != nil {
@@ -47,10 +47,21 @@ func metricValue(metrics, name, partition string) (float64, error) {
 	return strconv.ParseFloat(m[1], 64)
 }
 
-// Somebody drops the table. Ten seconds later, every view for operators names the route and the
+// Somebody drops the table. Then every view for operators names the route and the
 // reason. The lag grows although nothing runs.
 func TestEveryViewNamesAStoppedRouteAndItsLagGrows(t *testing.T) {
 	t.Parallel()
+	checkViewsOfAStoppedRoute(t, time.Minute)
+}
+
+func BenchmarkBoundViewsOfAStoppedRoute(b *testing.B) {
+	for b.Loop() {
+		checkViewsOfAStoppedRoute(b, 10*time.Second)
+	}
+}
+
+// checkViewsOfAStoppedRoute expects the views to show each change within a time.
+func checkViewsOfAStoppedRoute(t testing.TB, within time.Duration) {
 	const reason = "does not exist"
 	ctx := t.Context()
 	kafka, pg := harness.Kafka(t), harness.Postgres(t)
@@ -94,7 +105,7 @@ func TestEveryViewNamesAStoppedRouteAndItsLagGrows(t *testing.T) {
 
 		return left
 	}
-	fleettest.Must(t, fleet.Eventually(ctx, 10*time.Second, func() error {
+	fleettest.Must(t, fleet.Eventually(ctx, within, func() error {
 		if left := silent(); len(left) > 0 {
 			return fmt.Errorf("%d views do not name the route and the reason:\n%s", len(left), strings.Join(left, "\n"))
 		}
@@ -108,7 +119,7 @@ func TestEveryViewNamesAStoppedRouteAndItsLagGrows(t *testing.T) {
 
 	lag := func(want float64) {
 		t.Helper()
-		fleettest.Must(t, fleet.Eventually(ctx, 10*time.Second, func() error {
+		fleettest.Must(t, fleet.Eventually(ctx, within, func() error {
 			text, err := metricsOf(t, f, "n1")
 			if err != nil {
 				return err
@@ -126,7 +137,7 @@ func TestEveryViewNamesAStoppedRouteAndItsLagGrows(t *testing.T) {
 	kafka.ProduceN(t, topic, 0, 1000, 500)
 	lag(1400)
 
-	fleettest.Must(t, fleet.Eventually(ctx, 10*time.Second, func() error {
+	fleettest.Must(t, fleet.Eventually(ctx, within, func() error {
 		var v struct {
 			Leases []struct {
 				Lag        int64 `json:"lag"`

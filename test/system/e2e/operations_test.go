@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -12,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // nodeRow is a row of mqbctl nodes.
@@ -35,7 +38,7 @@ func listNodes(t *testing.T, f *fleet.Fleet) map[string]nodeRow {
 }
 
 // mqbctl runs a command that must succeed.
-func mqbctl(t *testing.T, f *fleet.Fleet, args ...string) string {
+func mqbctl(t testing.TB, f *fleet.Fleet, args ...string) string {
 	t.Helper()
 	out, err := f.Ctl(t.Context(), args...)
 	fleettest.Must(t, err)
@@ -50,18 +53,6 @@ func expectRefusal(t *testing.T, f *fleet.Fleet, words string, args ...string) {
 	if !errors.As(err, &exit) || exit.Code != 5 || !strings.Contains(exit.Stderr, words) {
 		t.Errorf("%v: %v, want a refusal that says %q", args, err, words)
 	}
-}
-
-// csvFiles writes files with the given number of rows and consecutive ids. It returns their
-// directory.
-func csvFiles(t *testing.T, f *fleet.Fleet, first, files, rows int) string {
-	t.Helper()
-	dir := filepath.Join(f.Dir, "in")
-	for i := first; i < first+files; i++ {
-		fleettest.CSV(t, dir, fmt.Sprintf("%d.csv", i), 1+i*rows, rows)
-	}
-
-	return dir
 }
 
 // partitionsOn counts the partitions that run on a node.
@@ -79,17 +70,16 @@ func TestOperatorPlacesExcludesMovesAndPauses(t *testing.T) {
 	}
 
 	fleettest.Members(t, f, 3)
-	const rows = 36_000 // three minutes, until the last step lifts the limit
-	in, out := filepath.Join(csvFiles(t, f, 0, 4, rows), "*.csv"), filepath.Join(f.Dir, "out")
+	in, out := growing.CSV(t, f.Dir, 4, 50), filepath.Join(f.Dir, "out")
 	route := func(placement string) string {
-		return fleettest.Paced(fleettest.Parts("r", in, out, "batch_size: 20", "roll: {age: 200ms}", "placement: "+placement), 200)
+		return in.Parts("r", out, "batch_size: 20", "roll: {age: 200ms}", "placement: "+placement)
 	}
 	fleettest.Apply(t, f, route("{labels: {zone: a}}"))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "zone a has it all", func(l fleet.Leases) bool { return partitionsOn(l, "n1") == 2 && partitionsOn(l, "n2") == 2 }))
 
 	// n1 is excluded. It keeps its two partitions, but gets none of the two new ones.
 	mqbctl(t, f, "exclude", "n1")
-	csvFiles(t, f, 4, 2, rows)
+	in.Add("04", "05")
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "n2 has the new ones", func(l fleet.Leases) bool { return partitionsOn(l, "n1") == 2 && partitionsOn(l, "n2") == 4 }))
 	if m := listNodes(t, f)["n1"]; !m.Excluded || m.State != "active" {
 		t.Errorf("n1 is excluded and shown as %+v", m)
@@ -148,13 +138,11 @@ func TestOperatorPlacesExcludesMovesAndPauses(t *testing.T) {
 
 		return n == 6
 	}))
-	fleettest.Apply(t, f, strings.Replace(route("{exclude: [n1]}"), "200}", "1000000}", 1))
-	fleettest.Done(t, f, 6, time.Minute)
+	fleettest.Apply(t, f, fleettest.Parts("r", in.Pattern, out, "placement: {exclude: [n1]}"))
+	in.CheckParts(f, "r", out)
 	if l, err := f.Leases(t.Context()); err != nil || partitionsOn(l, "n1") != 0 {
 		t.Errorf("n1 is excluded by the route and holds %v %v", l, err)
 	}
-
-	fleettest.CheckParts(t, out, 6*rows)
 }
 
 // pauseAndResume pauses the route r. No node may hold one of its 6 partitions then, but the
@@ -192,14 +180,14 @@ func partFiles(t *testing.T, dir string) []string {
 
 // A voter loses its disk. Others take its partitions over, and it is removed. It comes back under
 // its name with an empty data directory.
+//
+//tier:soak
 func TestNodeThatLostItsDiskIsRemovedAndJoinsAnew(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, fleettest.Hooks)
 	fleettest.Start(t, f, "n1", "n2", "n3")
-	const rows = 4000
-	in, out := filepath.Join(csvFiles(t, f, 0, 6, rows), "*.csv"), filepath.Join(f.Dir, "out")
-	spec := fleettest.Paced(fleettest.Parts("r", in, out, "batch_size: 20", "roll: {age: 300ms}"), 200)
-	fleettest.Apply(t, f, spec)
+	in, out := growing.CSV(t, f.Dir, 6, 50), filepath.Join(f.Dir, "out")
+	fleettest.Apply(t, f, in.Parts("r", out, "batch_size: 20", "roll: {age: 300ms}"))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "all run", func(l fleet.Leases) bool { return partitionsOn(l, "n3") == 2 }))
 	expectRefusal(t, f, "node n3 is running", "nodes", "remove", "n3", "--yes")
 	f.Kill("n3")
@@ -228,9 +216,7 @@ func TestNodeThatLostItsDiskIsRemovedAndJoinsAnew(t *testing.T) {
 	// It votes again: without n1, n2 and n3 are a quorum.
 	f.Kill("n1")
 	fleettest.Must(t, f.MovedFrom(t.Context(), "n1", 6))
-	fleettest.Apply(t, f, strings.Replace(spec, "200}", "1000000}", 1))
-	fleettest.Done(t, f, 6, time.Minute)
-	fleettest.CheckParts(t, out, 6*rows)
+	in.CheckParts(f, "r", out)
 }
 
 // A run ignores its cancellation. Its node reports that, and loses the ownership. Another node

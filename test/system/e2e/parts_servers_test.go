@@ -18,6 +18,8 @@ import (
 )
 
 // The same with objects in S3, which any node can finish.
+//
+//tier:soak part.intent-committed|part.before-link
 func TestKillAroundObjectsHasEachRecordInOneOfThem(t *testing.T) {
 	t.Parallel()
 	server := harness.S3(t)

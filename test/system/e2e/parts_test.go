@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -12,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/test/checker"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // partSteps are the hooks between any two steps of the part protocol.
@@ -20,8 +23,10 @@ var partSteps = []string{
 	"part.before-link", "part.linked", "part.published", "part.position-committed",
 }
 
-// The run is killed between any two steps of the part protocol, ten times in a row, early and late.
+// The run is killed between any two steps of the part protocol, several times in a row, early and late.
 // The next run finishes exactly what was promised.
+//
+//tier:soak run.claimed|commit.before-write|part.(staged|sealed|before-publish|before-link)
 func TestKillBetweenAnyTwoStepsOfAPart(t *testing.T) {
 	t.Parallel()
 	for _, step := range partSteps {
@@ -104,19 +109,15 @@ func TestCheckpointResetOnARunningRouteLosesAndDoublesNothing(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, fleettest.Hooks)
 	fleettest.Start(t, f, "n1")
-	in, out := fleettest.CSV(t, f.Dir, "in.csv", 1, 20000), filepath.Join(f.Dir, "out")
-	slow := strings.Replace(fleettest.Parts("r", in, out, "batch_size: 100", "roll: {records: 500}"), "    input:\n", "    input:\n      middlewares: [{limiter: {messages_per_second: 2000}}]\n", 1)
+	in, out := growing.CSV(t, f.Dir, 1, 2000), filepath.Join(f.Dir, "out")
+	slow := in.Parts("r", out, "batch_size: 100", "roll: {records: 500}")
 	fleettest.Apply(t, f, slow)
-	fleettest.Must(t, f.Until(t.Context(), time.Minute, "parts are there", func(fleet.Leases) bool {
-		parts, _ := filepath.Glob(filepath.Join(out, "part-*"))
-		return len(parts) > 3
-	}))
+	fleettest.AwaitParts(t, out, 3)
 	_, err := f.Ctl(t.Context(), "checkpoint", "reset", "r", "--yes")
 	fleettest.Must(t, err)
 	awaitRefusal(t, f, "r", "existing_parts")
-	fleettest.Apply(t, f, strings.Replace(slow, "    shared_storage: true\n", "    shared_storage: true\n    existing_parts: skip\n", 1))
-	fleettest.Must(t, f.Until(t.Context(), 2*time.Minute, "r is done", func(l fleet.Leases) bool { return l.Count("done", "") == 1 }))
-	fleettest.CheckParts(t, out, 20000)
+	fleettest.Apply(t, f, slow+"    existing_parts: skip\n")
+	in.CheckParts(f, "r", out)
 }
 
 // A running route notices new files, and continues files that grow.

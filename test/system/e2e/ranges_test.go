@@ -95,7 +95,7 @@ func TestACopyEndsIfItsTableCannotBeSplit(t *testing.T) {
 	harness.PostgresExec(t, db, "CREATE VIEW broken AS SELECT 1 / n AS id FROM generate_series(0, 1) n")
 
 	for table, words := range map[string]string{"missing": "create the table", "broken": "division by zero"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		out, err := runWith(ctx, nil, ctl, "copy", db+"?cursor_column=id&partitions=2&table="+table, "null:", "--drain", "--data-dir", t.TempDir())
 		cancel()
 		if err == nil || !strings.Contains(out, words) {

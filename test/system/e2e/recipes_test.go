@@ -76,6 +76,7 @@ var recipes = map[string]func(r recipe){
 	"search-index.yaml":     checkSearchRecipe,
 }
 
+//tier:soak database-to-lake.yaml|search-index.yaml|query-to-parquet.sh
 func TestEveryRecipeIsShortAndDoesWhatItSays(t *testing.T) {
 	t.Parallel()
 	programs := fleettest.Build(t, "")

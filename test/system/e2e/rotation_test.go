@@ -1,8 +1,9 @@
+//go:build servers
+
 package e2e
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 
 // Hazard: a new token or certificate needs a restart, or ends connections that carry
 // commits.
+//
+//tier:soak tokens
 func TestTokensAndCertificatesRotateWhileRecordsMove(t *testing.T) {
 	t.Run("tokens", func(t *testing.T) { testRotation(t, false) })
 	t.Run("tokens, certificates and authority", func(t *testing.T) { testRotation(t, true) })
@@ -41,13 +45,8 @@ func testRotation(t *testing.T, withTLS bool) {
 	}
 
 	fleettest.Start(t, f, "n1", "n2", "n3")
-	const rows = 6000
-	for i := range 3 {
-		fleettest.CSV(t, f.Dir, fmt.Sprintf("in/%d.csv", i), 1+i*rows, rows)
-	}
-
-	route := fleettest.Parts("orders", path("in/*.csv"), path("out"), "roll: {records: 50}")
-	fleettest.Apply(t, f, fleettest.Paced(route, 100))
+	in := growing.CSV(t, f.Dir, 3, 100)
+	fleettest.Apply(t, f, in.Parts("orders", path("out"), "batch_size: 50", "roll: {records: 50}"))
 	fleettest.Must(t, f.Until(t.Context(), time.Minute, "each node has a partition", func(l fleet.Leases) bool {
 		return l.Count("running", "n1") == 1 && l.Count("running", "n2") == 1 && l.Count("running", "n3") == 1
 	}))
@@ -86,9 +85,7 @@ func testRotation(t *testing.T, withTLS bool) {
 
 	fleettest.Must(t, f.Start("n4"))
 	fleettest.Must(t, f.Active(t.Context(), 4))
-	fleettest.Apply(t, f, route)
-	fleettest.Done(t, f, 3, time.Minute)
-	fleettest.CheckParts(t, path("out"), 3*rows)
+	in.CheckParts(f, "orders", path("out"))
 }
 
 // everyNodeAnswers asks each node with the current files.

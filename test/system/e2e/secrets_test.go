@@ -18,6 +18,8 @@ import (
 
 // Failed logins often leak passwords. Neither the commands nor a node may show one, in any error,
 // log, status, route, event or metric (invariant 11).
+//
+//tier:soak
 func TestALoginThatFailsLeaksNoPasswordAnywhere(t *testing.T) {
 	t.Parallel()
 	const password = "hunter2-b71c"
@@ -73,14 +75,7 @@ func TestALoginThatFailsLeaksNoPasswordAnywhere(t *testing.T) {
 		return l.Count("quarantined", "") == 1
 	}))
 	// The input has no partitions, so the route shows its error.
-	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
-		out, err := f.Ctl(t.Context(), "routes")
-		if err == nil && !strings.Contains(string(out), "SASL") {
-			err = fmt.Errorf("no word of it in %s", out)
-		}
-
-		return err
-	}))
+	awaitOutput(t, f, "routes", "SASL")
 	for _, args := range [][]string{{"routes"}, {"routes", "out"}, {"routes", "in"}, {"leases"}, {"nodes"}, {"events"}, {"checkpoint", "show", "out"}, {"doctor"}} {
 		out, err := f.Ctl(t.Context(), args...)
 		silent("mqbctl "+strings.Join(args, " "), fmt.Sprint(string(out), err))

@@ -31,6 +31,7 @@ func TestTheRangesOfAPostgresSnapshotOutliveKillsAndEnd(t *testing.T) {
 		strings.Replace(url, "postgres://", "postgres-cdc://", 1), "publication=p&")
 }
 
+//tier:soak
 func TestTheRangesOfAMySQLSnapshotOutliveKillsAndEnd(t *testing.T) {
 	t.Parallel()
 	server := harness.MariaDB(t)

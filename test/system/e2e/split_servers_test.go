@@ -73,6 +73,7 @@ func (r splitRig) check(output string, n int, missing ...int) {
 	}
 }
 
+//tier:soak part.*|append.synced|Parquet_in_folders|fanout_with_a_dead_letter
 func TestSplitWritesEachElementOnceThroughKills(t *testing.T) {
 	t.Parallel()
 	for step, output := range map[string]string{"tx.committed": "table", "part.intent-committed": "parts", "part.published": "parts", "append.synced": "file"} {
@@ -111,6 +112,8 @@ func TestSplitWritesEachElementOnceThroughKills(t *testing.T) {
 }
 
 // An appended file is missing here, because no other node can take it over.
+//
+//tier:soak
 func TestSplitWritesEachElementOnceThroughAFreeze(t *testing.T) {
 	t.Parallel()
 	r, f := newSplitRig(t, "1"), fleettest.New(t, fleettest.Hooks)

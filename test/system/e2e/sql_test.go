@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -19,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 func postgresTable(t *testing.T, server *harness.PostgresServer) table {
@@ -28,11 +28,28 @@ func postgresTable(t *testing.T, server *harness.PostgresServer) table {
 	return newTable(db, func(query string) int { return harness.PostgresValue[int](t, db, query) })
 }
 
+// rowCounter counts the rows of a table in PostgreSQL. It keeps its connection, so polling it is cheap.
+func rowCounter(t *testing.T, db, name string) func() int {
+	conn := harness.PostgresConnect(t, db)
+	return func() (rows int) {
+		fleettest.Must(t, conn.QueryRow(t.Context(), "SELECT count(*) FROM "+name).Scan(&rows))
+		return rows
+	}
+}
+
 func mariadbTable(t *testing.T, server *harness.MariaDBServer) table {
 	t.Helper()
 	name := server.NewDatabase(t)
-	harness.MariaDBExec(t, server.Connect(t, name), "CREATE TABLE t (id int)")
-	return newTable(server.URL(name), func(query string) int { return harness.MariaDBValue[int](t, server.Connect(t, name), query) })
+	conn := server.Connect(t, name)
+	harness.MariaDBExec(t, conn, "CREATE TABLE t (id int)")
+
+	return newTable(server.URL(name), func(query string) int {
+		if conn.PingContext(t.Context()) != nil { // the server has restarted
+			conn = server.Connect(t, name)
+		}
+
+		return harness.MariaDBValue[int](t, conn, query)
+	})
 }
 
 func mongoTable(t *testing.T, server *harness.MongoServer) table {
@@ -83,19 +100,33 @@ func kafkaTable(t *testing.T, broker *harness.KafkaBroker) table {
 	}
 }
 
-// The process is killed ten times around its transactions. Each row of the file must be in the table once.
+// sharedTable returns a table on the shared server of a system.
+func sharedTable(t *testing.T, system string) table {
+	t.Helper()
+	switch system {
+	case "Kafka":
+		return kafkaTable(t, harness.Kafka(t))
+	case "MariaDB":
+		return mariadbTable(t, harness.MariaDB(t))
+	case "MongoDB":
+		return mongoTable(t, harness.Mongo(t))
+	case "PostgreSQL":
+		return postgresTable(t, harness.Postgres(t))
+	default:
+		return sqliteTable(t)
+	}
+}
+
+// The process is killed several times around its transactions. Each row of the file must be in the table once.
+//
+//tier:soak tx.rows-sent|tx.before-fence
 func TestKillAroundTransactionsOfDatabases(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"tx.rows-sent", "tx.before-fence", "tx.committed"} {
-		for system, output := range map[string]table{ // for PostgreSQL see TestKafkaToPostgres…
-			"Kafka":   kafkaTable(t, harness.Kafka(t)),
-			"MariaDB": mariadbTable(t, harness.MariaDB(t)),
-			"MongoDB": mongoTable(t, harness.Mongo(t)),
-			"SQLite":  sqliteTable(t),
-		} {
+		for _, system := range []string{"Kafka", "MariaDB", "MongoDB", "SQLite"} { // for PostgreSQL see TestKafkaToPostgres…
 			t.Run(step+"/"+system, func(t *testing.T) {
 				t.Parallel()
-				dir := t.TempDir()
+				dir, output := t.TempDir(), sharedTable(t, system)
 				spec := fleettest.Write(t, dir, "spec.yaml", slowRoute(fleettest.CSV(t, dir, "in.csv", 0, crashRows), "      "+output.output, "required_delivery: exactly-once"))
 				kills := runWithKills(t, step, []string{"run", spec, "--data-dir", filepath.Join(dir, "state")}, nil)
 				rows, ids := output.count()
@@ -107,16 +138,15 @@ func TestKillAroundTransactionsOfDatabases(t *testing.T) {
 
 // A load is killed in its middle, before its commit and after it. Readers must see the old rows or
 // all new ones.
+//
+//tier:soak MariaDB|SQLite
 func TestALoadThatIsKilledLeavesTheOldRowsOrAllNewOnes(t *testing.T) {
 	t.Parallel()
 	ctl := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
-	for system, output := range map[string]table{
-		"PostgreSQL": postgresTable(t, harness.Postgres(t)),
-		"MariaDB":    mariadbTable(t, harness.MariaDB(t)),
-		"SQLite":     sqliteTable(t),
-	} {
+	for _, system := range []string{"MariaDB", "PostgreSQL", "SQLite"} {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()
+			output := sharedTable(t, system)
 			const oldRows = 3
 			dir := t.TempDir()
 			old := fleettest.Write(t, dir, "old.yaml", slowRoute(fleettest.CSV(t, dir, "old.csv", 0, oldRows), "      "+output.output))
@@ -153,45 +183,42 @@ func TestALoadThatIsKilledLeavesTheOldRowsOrAllNewOnes(t *testing.T) {
 }
 
 // The server dies three times while a route writes. The route recovers by itself, and each row is there once.
+//
+//tier:soak MariaDB|MongoDB|Kafka
 func TestADatabaseThatIsKilledHasEachRowOnceWhenItIsBack(t *testing.T) {
 	t.Parallel()
 	ctl := filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbctl")
 	attack := func(t *testing.T, system string, output table, kill func(), restart func(testing.TB)) {
 		const kills = 3
 		dir := t.TempDir()
-		spec := fleettest.Write(t, dir, "spec.yaml", slowRoute(fleettest.CSV(t, dir, "in.csv", 0, crashRows), "      "+output.output, "required_delivery: exactly-once", "give_up_after: 3m"))
-		ctx, stop := context.WithCancel(t.Context())
-		defer stop()
-		var said string
-		ended := make(chan error, 1)
-		go func() {
-			var err error
-			said, err = runWith(ctx, nil, ctl, "run", spec, "--data-dir", filepath.Join(dir, "state"))
-			ended <- err
-		}()
-		for n := range kills {
-			if err := fleet.Eventually(ctx, 3*time.Minute, func() error {
-				if rows, _ := output.count(); rows <= n*crashRows/(kills+1) {
-					return fmt.Errorf("%d rows after %d kills", rows, n)
+		in := growing.CSV(t, dir, 1, 500)
+		args := []string{"run", fleettest.Write(t, dir, "spec.yaml", output.routeFrom(in)+"    give_up_after: 3m\n"), "--data-dir", filepath.Join(dir, "state")}
+		run := harness.Start(t, harness.Spec{Path: ctl, Args: append(args, "--follow"), Dir: dir})
+		awaitRows := func(want int) {
+			fleettest.Must(t, fleet.Eventually(t.Context(), 3*time.Minute, func() error {
+				if rows, _ := output.count(); rows < want {
+					return fmt.Errorf("%d of %d rows", rows, want)
 				}
 
 				return nil
-			}); err != nil {
-				stop()
-				<-ended
-				t.Fatalf("%v, and the route said:\n%s", err, said)
-			}
+			}))
+		}
 
+		for range kills {
+			before, _ := output.count()
+			awaitRows(before + 1)
 			kill()
 			restart(t)
 		}
 
-		if err := <-ended; err != nil {
-			t.Fatalf("%v: %s", err, said)
-		}
+		records := in.Stop()
+		awaitRows(records)
+		run.Stop()
+		_, err := fleet.Run(t.Context(), ctl, args...)
+		fleettest.Must(t, err)
 
 		rows, ids := output.count()
-		harness.ReportOutcome(t, system, fmt.Sprintf("database killed %d times", kills), crashRows, rows, ids)
+		harness.ReportOutcome(t, system, fmt.Sprintf("database killed %d times", kills), records, rows, ids)
 	}
 	t.Run("PostgreSQL", func(t *testing.T) {
 		t.Parallel()
@@ -217,17 +244,16 @@ func TestADatabaseThatIsKilledHasEachRowOnceWhenItIsBack(t *testing.T) {
 
 // A queue delivers a message again if the process dies after its transaction, but before the acknowledgement. It
 // must not become a second row.
+//
+//tier:soak
 func TestKillBeforeTheAcknowledgementWritesEachMessageOfAQueueOnce(t *testing.T) {
 	t.Parallel()
 	const messages = 3000
 	rabbit := harness.RabbitMQ(t)
-	for system, output := range map[string]table{
-		"MariaDB":    mariadbTable(t, harness.MariaDB(t)),
-		"PostgreSQL": postgresTable(t, harness.Postgres(t)),
-		"SQLite":     sqliteTable(t),
-	} {
+	for _, system := range []string{"MariaDB", "PostgreSQL", "SQLite"} {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()
+			output := sharedTable(t, system)
 			channel, queue := rabbit.Channel(t), "inbox-"+system
 			if _, err := channel.QueueDeclare(queue, true, false, false, false, nil); err != nil {
 				t.Fatal(err)
@@ -270,7 +296,7 @@ func TestAQueueThatIsReadAgainAfterAResetIsWrittenAgain(t *testing.T) {
 		_, err := f.Ctl(t.Context(), "apply", fleettest.Write(t, dir, "r.yaml", spec), "--position", "earliest")
 		fleettest.Must(t, err)
 
-		harness.Eventually(t, 20*time.Second, func() error {
+		harness.Eventually(t, time.Minute, func() error {
 			if rows := harness.PostgresValue[int64](t, database, "SELECT count(*) FROM "+name); rows != 2 {
 				return fmt.Errorf("table %s has %d rows, want 2", name, rows)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // oldestBuild is the oldest commit whose nodes can share a cluster with this build.
@@ -19,20 +20,16 @@ const oldestBuild = "cb9be0a"
 // Hazard: nodes of two releases don't understand each other's state, so an upgrade, or the way
 // back, stops the cluster or repeats records.
 func TestRollingUpgradeAndBackLosesAndDoublesNothing(t *testing.T) {
-	t.Parallel()
-	const files, rows = 6, 20_000
+	const files = 6
 	f := fleettest.New(t, fleettest.Hooks)
 	current, previous := f.Bin, harness.BuildRelease(t, oldestBuild)
-	in, out := filepath.Join(f.Dir, "in"), filepath.Join(f.Dir, "out")
-	for i := range files {
-		fleettest.CSV(t, in, fmt.Sprintf("%d.csv", i), 1+i*rows, rows)
-	}
+	in, out := growing.CSV(t, f.Dir, files, 200), filepath.Join(f.Dir, "out")
 
 	nodes := []string{"n1", "n2", "n3"}
 	f.Bin = previous
 	fleettest.Start(t, f, nodes...)
-	spec := fleettest.Parts("r", filepath.Join(in, "*.csv"), out, "batch_size: 50", "roll: {age: 200ms}")
-	fleettest.Apply(t, f, fleettest.Paced(spec, 200))
+	spec := fleettest.Parts("r", in.Pattern, out, "batch_size: 50", "roll: {age: 200ms}")
+	fleettest.Apply(t, f, in.Paced(spec))
 	fleettest.AwaitParts(t, out, files)
 	for _, f.Bin = range []string{current, previous} {
 		for _, name := range nodes {
@@ -41,8 +38,7 @@ func TestRollingUpgradeAndBackLosesAndDoublesNothing(t *testing.T) {
 	}
 
 	fleettest.Apply(t, f, spec) // without the pace
-	fleettest.Done(t, f, files, 2*time.Minute)
-	fleettest.CheckParts(t, out, files*rows)
+	in.CheckParts(f, "r", out)
 }
 
 // replaceNode restarts a node with the program in f.Bin.
@@ -64,38 +60,34 @@ func awaitRejoined(t *testing.T, f *fleet.Fleet, name string, nodes, partitions 
 
 // Hazard: a node can't take over from a frozen node of the other release, or doesn't fence it.
 func TestRollingUpgradeWithFreezesLosesAndDoublesNothing(t *testing.T) {
-	t.Parallel()
 	t.Run("raft", func(t *testing.T) { upgradeWithFreezes(t, "") })
 	t.Run("etcd", func(t *testing.T) { upgradeWithFreezes(t, harness.Etcd(t, 1).URL()) })
 }
 
 func upgradeWithFreezes(t *testing.T, coordinator string) {
-	const files, rows, partitions = 3, 100_000, 6
+	const files, partitions = 3, 6
 	f := fleettest.New(t, fleettest.Hooks)
 	current, previous := f.Bin, harness.BuildRelease(t, harness.LastRelease)
-	in, out := filepath.Join(f.Dir, "in"), filepath.Join(f.Dir, "out")
-	for i := range files {
-		fleettest.CSV(t, in, fmt.Sprintf("%d.csv", i), 1+i*rows, rows)
-	}
+	in, out := growing.CSV(t, f.Dir, files, 200), filepath.Join(f.Dir, "out")
 
 	// The table has no key, which would hide a repeat.
 	database := harness.Postgres(t).NewDatabase(t)
 	harness.PostgresExec(t, database, "CREATE TABLE orders (id bigint, note text)")
-	specs := []string{fleettest.Parts("parts", in+"/*.csv", out, "batch_size: 50", "roll: {age: 200ms}"), fmt.Sprintf(`routes:
+	specs := []string{fleettest.Parts("parts", in.Pattern, out, "batch_size: 50", "roll: {age: 200ms}"), fmt.Sprintf(`routes:
   table:
     input:
-      file: {path: "%s/*.csv", format: csv}
+      file: {path: %q, format: csv}
     output:
       sqlx: {url: %q, table: orders, columns: auto}
     shared_storage: true
     batch_size: 50
-`, in, database)}
+`, in.Pattern, database)}
 
 	nodes := []string{"n1", "n2", "n3"}
 	f.Bin, f.Coordinator = previous, coordinator
 	fleettest.Start(t, f, nodes...)
 	for _, spec := range specs {
-		fleettest.Apply(t, f, fleettest.Paced(spec, 200))
+		fleettest.Apply(t, f, in.Paced(spec))
 	}
 
 	awaitAllPositionsMove(t, f, partitions)
@@ -119,10 +111,10 @@ func upgradeWithFreezes(t *testing.T, coordinator string) {
 		fleettest.Apply(t, f, spec) // without the pace
 	}
 
-	fleettest.Done(t, f, partitions, 3*time.Minute)
-	fleettest.CheckParts(t, out, files*rows)
+	in.CheckParts(f, "parts", out)
+	rows := in.Finish(f, "table")
 	got := harness.PostgresValue[string](t, database, "SELECT format('%s rows, %s ids from %s to %s', count(*), count(DISTINCT id), min(id), max(id)) FROM orders")
-	if want := fmt.Sprintf("%d rows, %[1]d ids from 1 to %[1]d", files*rows); got != want {
+	if want := fmt.Sprintf("%d rows, %[1]d ids from 1 to %[1]d", rows); got != want {
 		t.Errorf("the table has %s, want %s", got, want)
 	}
 }

@@ -10,21 +10,18 @@ import (
 
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // The owner freezes in a transaction that has inserted documents. Its successor needs their ids.
+//
+//tier:soak
 func TestOwnerFrozenInATransactionOfMongoDBWritesNothingWhenItWakes(t *testing.T) {
 	t.Parallel()
 	output, f := mongoTable(t, harness.Mongo(t)), fleettest.New(t, fleettest.Hooks)
-	routes := slowRoute(fleettest.CSV(t, f.Dir, "in.csv", 0, crashRows), "      "+output.output, "required_delivery: exactly-once", "shared_storage: true")
-	zombie, _ := freezeFirstOwner(t, f, strings.Replace(routes, "exit_on_empty: true", "", 1), "tx.before-fence@2", "MQB_HOOK_OFF=gate")
-	harness.Eventually(t, time.Minute, func() error {
-		if rows, _ := output.count(); rows < crashRows {
-			return fmt.Errorf("%d documents", rows)
-		}
-
-		return nil
-	})
+	in := growing.CSV(t, f.Dir, 1, 200)
+	zombie, _ := freezeFirstOwner(t, f, output.routeFrom(in), "tx.before-fence@2", "MQB_HOOK_OFF=gate")
+	records := in.Finish(f, "r")
 
 	f.Thaw(zombie)
 	harness.Eventually(t, time.Minute, func() error {
@@ -36,5 +33,5 @@ func TestOwnerFrozenInATransactionOfMongoDBWritesNothingWhenItWakes(t *testing.T
 	})
 
 	rows, ids := output.count()
-	harness.ReportOutcome(t, "MongoDB", "owner frozen before fence, woken after its successor wrote", crashRows, rows, ids)
+	harness.ReportOutcome(t, "MongoDB", "owner frozen before fence, woken after its successor wrote", records, rows, ids)
 }

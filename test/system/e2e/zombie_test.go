@@ -3,32 +3,17 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/test/checker"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
-// frozenOwner runs one slow partition on a node that freezes itself at a hook. It waits until
-// another node runs the partition, and returns both names. The route reads rows ids from one CSV
-// file.
-func frozenOwner(t *testing.T, tags, hook string, rows int, env ...string) (f *fleet.Fleet, out, zombie, successor string) {
-	t.Helper()
-	f = fleettest.New(t, tags)
-	in := fleettest.CSV(t, f.Dir, "in.csv", 1, rows)
-	out = filepath.Join(f.Dir, "out")
-	zombie, successor = freezeFirstOwner(t, f, pacedParts(in, out, "batch_size: 50", "roll: {age: 300ms}"), hook, env...)
-	return f, out, zombie, successor
-}
-
-func pacedParts(in, out string, extra ...string) string {
-	return fleettest.Paced(fleettest.Parts("r", in, out, extra...), 500)
-}
-
-// freezeFirstOwner is frozenOwner for any route with one partition. It starts the nodes.
+// freezeFirstOwner starts three nodes, and runs a route with one partition on one that freezes itself at a hook.
+// It waits until another node runs the partition, and returns both names.
 func freezeFirstOwner(t *testing.T, f *fleet.Fleet, routes, hook string, env ...string) (zombie, successor string) {
 	t.Helper()
 	zombie = freezeOnlyOwner(t, f, routes, hook, env...)
@@ -73,70 +58,61 @@ func admitSuccessor(t *testing.T, f *fleet.Fleet, zombie string) string {
 // The owner freezes between the check of its gate and its write. The gate is switched off, so only
 // the store can stop it. Its successor claims the partition and writes. When the owner wakes, the
 // store refuses its write.
+//
+//tier:all
 func TestWriteOfAZombieFrozenBetweenCheckAndWriteIsRefusedByTheStore(t *testing.T) {
 	t.Parallel()
-	f, out, zombie, successor := frozenOwner(t, fleettest.Hooks, "commit.before-write@4", 4000, "MQB_HOOK_OFF=gate")
+	f := fleettest.New(t, fleettest.Hooks)
+	in, out := growing.CSV(t, f.Dir, 1, 500), filepath.Join(f.Dir, "out")
+	zombie, successor := freezeFirstOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "commit.before-write@4", "MQB_HOOK_OFF=gate")
 	before := fleettest.RecordOf(t, f, "r")
 	f.Thaw(zombie)
-	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
-		if log := f.Log(zombie); !strings.Contains(log, "by=fence") {
-			return fmt.Errorf("the zombie was not fenced")
-		}
-
-		return nil
-	}))
+	fleettest.AwaitLog(t, f, zombie, "by=fence", time.Minute)
 	now := fleettest.RecordOf(t, f, "r")
 	if now.Epoch != before.Epoch || now.Version < before.Version {
 		t.Errorf("the record went from %+v to %+v: the zombie's write landed", before, now)
 	}
 
-	fleettest.Must(t, f.Until(t.Context(), time.Minute, "r is done", func(l fleet.Leases) bool { return l.Count("done", successor) == 1 }))
-	fleettest.CheckParts(t, out, 4000)
-	fleettest.NoSpools(t, out)
+	in.CheckParts(f, "r", out)
+	fleettest.Must(t, f.Until(t.Context(), time.Minute, "the successor has kept r", func(l fleet.Leases) bool { return l.Count("done", successor) == 1 }))
 	fleettest.NoNoise(t, f, zombie)
 }
 
 // With the gate on, the zombie stops at its gate before it writes.
+//
+//tier:all
 func TestWokenNodeStopsAtItsGate(t *testing.T) {
 	t.Parallel()
-	f, out, zombie, _ := frozenOwner(t, fleettest.Hooks, "part.staged@4", 4000)
+	f := fleettest.New(t, fleettest.Hooks)
+	in, out := growing.CSV(t, f.Dir, 1, 500), filepath.Join(f.Dir, "out")
+	zombie, _ := freezeFirstOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "part.staged@4")
 	f.Thaw(zombie)
-	fleettest.Must(t, f.Until(t.Context(), time.Minute, "r is done", func(l fleet.Leases) bool { return l.Count("done", "") == 1 }))
-	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
-		if log := f.Log(zombie); !strings.Contains(log, "by=gate") {
-			return fmt.Errorf("the zombie did not stop at its gate")
-		}
+	fleettest.AwaitLog(t, f, zombie, "by=gate", time.Minute)
 
-		return nil
-	}))
-	fleettest.CheckParts(t, out, 4000)
-	fleettest.NoSpools(t, out)
+	in.CheckParts(f, "r", out)
 	fleettest.NoNoise(t, f, zombie)
 }
 
 // This tests the tests. A zombie freezes after its intent and before its commit. Without the gate
 // and the comparisons of epoch, run and version, it doubles rows, and the checker notices.
+//
+//tier:soak
 func TestWithoutTheFenceAZombieDoublesRows(t *testing.T) {
+	f := fleettest.New(t, fleettest.NoFence) // it compiles, which would starve the clusters of parallel tests
 	t.Parallel()
-	f := fleettest.New(t, fleettest.NoFence)
-	in, out := fleettest.CSV(t, f.Dir, "in.csv", 1, 4000), filepath.Join(f.Dir, "out")
-	zombie := freezeOnlyOwner(t, f, pacedParts(in, out, "batch_size: 50", "roll: {age: 300ms}"), "part.intent-committed@2")
+	in, out := growing.CSV(t, f.Dir, 1, 500), filepath.Join(f.Dir, "out")
+	zombie := freezeOnlyOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "part.intent-committed@2")
 
 	// Parts that end at the same records have the same names, and double nothing. So the successor
 	// ends its parts inside the zombie's batches.
-	fleettest.Apply(t, f, pacedParts(in, out, "batch_size: 37", "roll: {age: 300ms}"))
+	fleettest.Apply(t, f, in.Parts("r", out, "batch_size: 37", "roll: {age: 300ms}"))
 	admitSuccessor(t, f, zombie)
-	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
-		parts, _ := filepath.Glob(filepath.Join(out, "part-*"))
-		if len(parts) < 6 {
-			return fmt.Errorf("%d parts", len(parts))
-		}
-
-		return nil
-	}))
+	fleettest.AwaitParts(t, out, 5)
 	f.Thaw(zombie)
+
+	rows := int64(in.Stop())
 	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
-		r, err := checker.Parts(out, 4000)
+		r, err := checker.Parts(out, rows)
 		if err == nil && r.Doubled == 0 {
 			err = fmt.Errorf("nothing doubled yet: %s", r)
 		}

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package library tests mqb as a library: a program in another module, with types of its own.
 package library
 

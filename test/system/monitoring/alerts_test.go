@@ -30,6 +30,8 @@ func newLogin(t *testing.T, db string) string {
 
 // Each route of a node gets another fault, and then etcd dies. promtool evaluates the alert rules and the
 // dashboard on what the node has exported.
+//
+//tier:soak
 func TestEachRealFaultFiresItsAlert(t *testing.T) {
 	t.Parallel()
 	kafka, etcd, db := harness.Kafka(t), harness.Etcd(t, 1), harness.StartPostgres(t).NewDatabase(t)

@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package monitoring tests what an operator sees of real faults: metrics, the alert rules and the
 // dashboard in deploy/monitoring, and mqbctl doctor.
 package monitoring

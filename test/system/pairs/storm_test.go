@@ -48,6 +48,7 @@ type strike struct {
 	locks bool
 }
 
+//tier:soak avro-to-lake
 func TestPairsInAStorm(t *testing.T) {
 	pairs := quickPairs
 	if *all {
@@ -331,7 +332,13 @@ func (s *storm) arrived() int {
 func (s *storm) awaitMoreThan(count int) {
 	s.t.Helper()
 	s.await("records flow", func() error {
-		if arrived := s.arrived(); arrived <= count {
+		// If the test is slow, the route must not run out of records before the next strike.
+		arrived := s.arrived()
+		if s.fed-arrived < strikeRecords*s.scale {
+			s.feed(runningRecords)
+		}
+
+		if arrived <= count {
 			return fmt.Errorf("%d of %d have arrived, want more than %d", arrived, s.fed, count)
 		}
 

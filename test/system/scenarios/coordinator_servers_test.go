@@ -10,18 +10,21 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // Two of three nodes die at once, with an external coordinator. Their partitions move
 // once, and those of the third node keep their epochs.
+//
+//tier:soak
 func TestMassLeaseExpiryMovesOnlyWhatWasLost(t *testing.T) {
 	t.Parallel()
-	const files, rows = 24, 1500
+	const files = 24
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
 	fleettest.Start(t, cluster, "n1", "n2", "n3")
-	in, out := spreadOut(t, cluster.Dir, files, rows), filepath.Join(cluster.Dir, "out")
-	fleettest.Apply(t, cluster, fleettest.Paced(fleettest.Parts("r", in, out, "roll: {age: 1s}"), 100))
+	in, out := growing.CSV(t, cluster.Dir, files, 100), filepath.Join(cluster.Dir, "out")
+	fleettest.Apply(t, cluster, in.Parts("r", out, "batch_size: 50", "roll: {age: 1s}"))
 	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "all run, spread evenly", func(leases fleet.Leases) bool {
 		return leases.Count("running", "n1") == 8 && leases.Count("running", "n2") == 8 && leases.Count("running", "n3") == 8
 	}))
@@ -44,29 +47,31 @@ func TestMassLeaseExpiryMovesOnlyWhatWasLost(t *testing.T) {
 		}
 	}
 
-	fleettest.Done(t, cluster, files, time.Minute)
-	fleettest.CheckParts(t, out, files*rows)
+	in.CheckParts(cluster, "r", out)
 }
 
 // A node dies and returns repeatedly. Its partitions move away once and do not follow
 // it. A node that freezes for less than its TTL keeps its partitions.
+//
+//tier:soak
 func TestNodeThatFlapsIsNotFollowed(t *testing.T) {
 	t.Parallel()
-	const files, rows = 6, 4000
+	const files = 6
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
+	cluster.TTL = 10 * time.Second // a stall of the machine must not complete a freeze
 	fleettest.Start(t, cluster, "n1", "n2")
-	in, out := spreadOut(t, cluster.Dir, files, rows), filepath.Join(cluster.Dir, "out")
-	fleettest.Apply(t, cluster, fleettest.Paced(fleettest.Parts("r", in, out, "roll: {age: 500ms}"), 150))
+	in, out := growing.CSV(t, cluster.Dir, files, 100), filepath.Join(cluster.Dir, "out")
+	fleettest.Apply(t, cluster, in.Parts("r", out, "batch_size: 50", "roll: {age: 500ms}"))
 	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "all run, spread evenly", func(leases fleet.Leases) bool {
 		return leases.Count("running", "n1") == 3 && leases.Count("running", "n2") == 3
 	}))
 	before := leases(t, cluster)
 	for range 3 {
 		cluster.Freeze("n2")
-		await(t, fleettest.TTL/2)
+		await(t, cluster.TTL/2)
 		cluster.Thaw("n2")
-		await(t, fleettest.TTL/2)
+		await(t, cluster.TTL/2)
 	}
 
 	for i, lease := range leases(t, cluster) {
@@ -93,6 +98,5 @@ func TestNodeThatFlapsIsNotFollowed(t *testing.T) {
 		}
 	}
 
-	fleettest.Done(t, cluster, files, 2*time.Minute)
-	fleettest.CheckParts(t, out, files*rows)
+	in.CheckParts(cluster, "r", out)
 }

@@ -1,3 +1,5 @@
+//go:build servers
+
 package scenarios
 
 import (
@@ -9,49 +11,68 @@ import (
 
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // The coordinator's disk on one node hangs or is full, first on the leader, then on a
 // follower. The two healthy nodes take over its partitions, and draining it works.
+//
+//tier:soak full
 func TestNodeWithABadDiskLosesItsPartitionsToHealthyOnes(t *testing.T) {
 	t.Parallel()
-	const files, rows = 6, 2000
-	for _, fault := range []string{"hang", "full"} {
+	for _, fault := range diskFaults {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
-			cluster := fleettest.New(t, fleettest.Hooks)
-			faults := t.TempDir()
-			for _, name := range []string{"n1", "n2", "n3"} {
-				fleettest.Must(t, os.Mkdir(filepath.Join(faults, name), 0o755))
-				fleettest.Must(t, cluster.Start(name, "MQB_FAULTS="+filepath.Join(faults, name)))
-			}
-
-			fleettest.Members(t, cluster, 3)
-			in, out := spreadOut(t, cluster.Dir, files, rows), filepath.Join(cluster.Dir, "out")
-			fleettest.Apply(t, cluster, fleettest.Paced(fleettest.Parts("r", in, out, "batch_size: 50", "roll: {age: 500ms}"), 100))
-			fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "all run, spread evenly", func(leases fleet.Leases) bool {
-				return leases.Count("running", "n1") == 2 && leases.Count("running", "n2") == 2 && leases.Count("running", "n3") == 2
-			}))
-
-			first := coordinatorLeader(t, cluster, "n1")
-			failDisk(t, cluster, filepath.Join(faults, first), first, fault, files)
-
-			var follower string
-			for _, name := range []string{"n1", "n2", "n3"} {
-				if name != first && name != coordinatorLeader(t, cluster, name) {
-					follower = name
-				}
-			}
-
-			failDisk(t, cluster, filepath.Join(faults, follower), follower, fault, files)
-			fleettest.Done(t, cluster, files, 2*time.Minute)
-			fleettest.CheckParts(t, out, files*rows)
+			checkBadDisks(t, fault)
 		})
 	}
 }
 
+func BenchmarkBoundTakeoverFromABadDisk(b *testing.B) {
+	for _, fault := range diskFaults {
+		b.Run(fault, func(b *testing.B) {
+			benchmarkDelay(b, 3*fleettest.TTL, func() time.Duration { return checkBadDisks(b, fault) })
+		})
+	}
+}
+
+var diskFaults = []string{"hang", "full"}
+
+// checkBadDisks returns how long the slower takeover took.
+func checkBadDisks(t testing.TB, fault string) time.Duration {
+	const files = 6
+	cluster := fleettest.New(t, fleettest.Hooks)
+	faults := t.TempDir()
+	for _, name := range []string{"n1", "n2", "n3"} {
+		fleettest.Must(t, os.Mkdir(filepath.Join(faults, name), 0o755))
+		fleettest.Must(t, cluster.Start(name, "MQB_FAULTS="+filepath.Join(faults, name)))
+	}
+
+	fleettest.Members(t, cluster, 3)
+	in, out := growing.CSV(t, cluster.Dir, files, 100), filepath.Join(cluster.Dir, "out")
+	fleettest.Apply(t, cluster, in.Parts("r", out, "batch_size: 50", "roll: {age: 500ms}"))
+	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "all run, spread evenly", func(leases fleet.Leases) bool {
+		return leases.Count("running", "n1") == 2 && leases.Count("running", "n2") == 2 && leases.Count("running", "n3") == 2
+	}))
+
+	first := coordinatorLeader(t, cluster, "n1")
+	fromLeader := failDisk(t, cluster, filepath.Join(faults, first), first, fault, files)
+
+	var follower string
+	for _, name := range []string{"n1", "n2", "n3"} {
+		if name != first && name != coordinatorLeader(t, cluster, name) {
+			follower = name
+		}
+	}
+
+	fromFollower := failDisk(t, cluster, filepath.Join(faults, follower), follower, fault, files)
+	in.CheckParts(cluster, "r", out)
+
+	return max(fromLeader, fromFollower)
+}
+
 // coordinatorLeader returns the leader of the embedded raft from a node's log.
-func coordinatorLeader(t *testing.T, cluster *fleet.Fleet, node string) string {
+func coordinatorLeader(t testing.TB, cluster *fleet.Fleet, node string) string {
 	t.Helper()
 	log := cluster.Log(node)
 	at := strings.LastIndex(log, `msg="coordinator leader" leader=`)
@@ -65,8 +86,8 @@ func coordinatorLeader(t *testing.T, cluster *fleet.Fleet, node string) string {
 }
 
 // failDisk makes the disk of a node fail until all partitions run elsewhere. Then it
-// waits until the node has recovered.
-func failDisk(t *testing.T, cluster *fleet.Fleet, faults, node, fault string, partitions int) {
+// waits until the node has recovered, and returns how long the takeover took.
+func failDisk(t testing.TB, cluster *fleet.Fleet, faults, node, fault string, partitions int) time.Duration {
 	t.Helper()
 	cluster.MarkFrozen(node) // so that mqbctl uses another node
 	path := fleettest.Write(t, faults, "raft-disk", fault)
@@ -75,10 +96,6 @@ func failDisk(t *testing.T, cluster *fleet.Fleet, faults, node, fault string, pa
 	fleettest.Must(t, err)
 	fleettest.Must(t, cluster.MovedFrom(t.Context(), node, partitions))
 	took := time.Since(began)
-	t.Logf("all partitions of %s run elsewhere %v after its disk failed (%s)", node, took.Round(10*time.Millisecond), fault)
-	if took > 3*fleettest.TTL {
-		t.Errorf("the partitions of %s ran elsewhere after %v, want at most %v", node, took, 3*fleettest.TTL)
-	}
 
 	fleettest.Must(t, os.Remove(path))
 	_, err = cluster.Ctl(t.Context(), "undrain", node)
@@ -87,4 +104,6 @@ func failDisk(t *testing.T, cluster *fleet.Fleet, faults, node, fault string, pa
 	// The node answers only once it has caught up, and the leader pauses up to 10 s between its attempts.
 	cluster.Thaw(node)
 	fleettest.Members(t, cluster, 3)
+
+	return took
 }

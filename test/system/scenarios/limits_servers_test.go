@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // A process without free file descriptors logs this and waits. It does not retry in a
@@ -25,7 +26,10 @@ func TestOutOfFileDescriptorsLosesNothing(t *testing.T) {
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
 	fleettest.Start(t, cluster, "n1")
-	in, out := spreadOut(t, cluster.Dir, files, rows), filepath.Join(cluster.Dir, "out")
+	in, out := filepath.Join(cluster.Dir, "in", "*.csv"), filepath.Join(cluster.Dir, "out")
+	for i := range files {
+		fleettest.CSV(t, cluster.Dir, fmt.Sprintf("in/%02d.csv", i), 1+i*rows, rows)
+	}
 
 	pid := cluster.Pid("n1")
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
@@ -49,17 +53,25 @@ func TestOutOfFileDescriptorsLosesNothing(t *testing.T) {
 }
 
 // A node gets SIGTERM with full buffers, a blocked sink and a short deadline. It stops
-// in time without committing unwritten rows. After a restart, each row is written once.
+// without committing unwritten rows. After a restart, each row is written once.
 func TestSIGTERMWithFullBuffersAndADeadlineThatIsTooShort(t *testing.T) {
 	t.Parallel()
-	const rows = 60_000
+	checkStopWithFullBuffers(t)
+}
+
+func BenchmarkBoundStopWithFullBuffers(b *testing.B) {
+	benchmarkDelay(b, 8*time.Second, func() time.Duration { return checkStopWithFullBuffers(b) })
+}
+
+// checkStopWithFullBuffers returns how long the node took to stop.
+func checkStopWithFullBuffers(t testing.TB) time.Duration {
 	db := table(t)
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
 	cluster.Args = []string{"--drain-timeout", "2s"}
 	fleettest.Start(t, cluster, "n1")
-	in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, rows)
-	fleettest.Apply(t, cluster, fleettest.Paced(intoPostgres("r", in, db), 4000))
+	in := growing.CSV(t, cluster.Dir, 1, 1000)
+	fleettest.Apply(t, cluster, intoPostgres(in, db))
 	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "rows are written", func(fleet.Leases) bool { return rowsIn(t, db) > 0 }))
 	// This lock blocks all writers, but no readers.
 	conn := harness.PostgresConnect(t, db)
@@ -67,7 +79,7 @@ func TestSIGTERMWithFullBuffersAndADeadlineThatIsTooShort(t *testing.T) {
 	fleettest.Must(t, err)
 	fleettest.Must(t, fleet.Eventually(t.Context(), time.Minute, func() error {
 		var waiting int
-		err := conn.QueryRow(t.Context(), `SELECT count(*) FROM pg_locks WHERE NOT granted`).Scan(&waiting)
+		err := conn.QueryRow(t.Context(), `SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 't'::regclass`).Scan(&waiting)
 		if err == nil && waiting == 0 {
 			err = fmt.Errorf("no writer waits")
 		}
@@ -76,16 +88,16 @@ func TestSIGTERMWithFullBuffersAndADeadlineThatIsTooShort(t *testing.T) {
 	}))
 	began := time.Now()
 	stop(t, cluster, "n1")
-	if elapsed := time.Since(began); elapsed > 8*time.Second {
-		t.Errorf("it took %v to stop, with a deadline of 2 s", elapsed)
-	}
+	took := time.Since(began)
 
 	stood := rowsIn(t, db)
 	_, err = conn.Exec(t.Context(), `ROLLBACK`)
 	fleettest.Must(t, err)
 	fleettest.Start(t, cluster, "n1")
-	fleettest.Done(t, cluster, 1, time.Minute)
+	rows := in.Finish(cluster, "r")
 	if size := rowsIn(t, db); size != rows || stood == rows {
 		t.Errorf("%d rows (%d when it stopped), want %d", size, stood, rows)
 	}
+
+	return took
 }

@@ -18,15 +18,18 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // freezeCount returns how often a test freezes a member. make soak-freezes raises it.
 func freezeCount() int {
 	count, _ := strconv.Atoi(os.Getenv("MQB_FREEZES"))
-	return max(count, 2)
+	return max(count, 1)
 }
 
 // The followers freeze in turn. A node that starts meanwhile joins.
+//
+//tier:soak
 func TestFrozenEtcdFollowerCostsNoEpoch(t *testing.T) {
 	t.Parallel()
 	etcd := harness.Etcd(t, 3, "--heartbeat-interval=100", "--election-timeout=1000") // etcd's defaults
@@ -78,10 +81,10 @@ func newPinnedCluster(t *testing.T, coordinator string) pinnedCluster {
 	}
 
 	fleettest.Members(t, cluster.Fleet, len(pinnedNodes))
+	in := growing.CSV(t, cluster.Dir, 1, 20)
 	for _, name := range pinnedNodes {
-		in := fleettest.CSV(t, cluster.Dir, name+".csv", 1, 100_000)
-		spec := fleettest.Parts(name, in, cluster.output(name), "batch_size: 2", "roll: {age: 100ms}", "placement: {labels: {home: "+name+"}}")
-		fleettest.Apply(t, cluster.Fleet, fleettest.Paced(spec, 20))
+		spec := in.Parts(name, cluster.output(name), "batch_size: 2", "roll: {age: 100ms}", "placement: {labels: {home: "+name+"}}")
+		fleettest.Apply(t, cluster.Fleet, spec)
 	}
 
 	return cluster

@@ -19,52 +19,78 @@ import (
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/internal/growing"
 )
 
 // The connection between an owner and the coordinator breaks, in both directions or
 // only for replies. The owner stops before another node can take its partition, and
 // returns when the connection works again.
+//
+//tier:soak nothing_passes
 func TestOwnerCutOffFromTheCoordinatorStopsBeforeItsSuccessorBegins(t *testing.T) {
 	t.Parallel()
-	for name, cut := range map[string][]harness.Direction{
-		"nothing passes":   {harness.Requests, harness.Replies},
-		"replies are lost": {harness.Replies},
-	} {
+	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			const rows = 4000
-			etcd := harness.Etcd(t, 1)
-			way := harness.NewProxy(t, etcd.Members[0].Addr)
-			cluster := fleettest.New(t, fleettest.Hooks)
-			cluster.Coordinator = etcd.URL()
-			in, out := fleettest.CSV(t, cluster.Dir, "in.csv", 1, rows), filepath.Join(cluster.Dir, "out")
-			fleettest.Must(t, cluster.StartAt("owner", "etcd://"+way.Addr))
-			fleettest.Apply(t, cluster, fleettest.Paced(fleettest.Parts("r", in, out, "batch_size: 30", "roll: {age: 250ms}"), 300))
-			fleettest.AwaitParts(t, out, 2)
-			fleettest.Must(t, cluster.Start("free"))
-			fleettest.Members(t, cluster, 2)
-
-			way.Still(cut...)
-			fleettest.AwaitLog(t, cluster, "owner", "lost ownership", 2*fleettest.TTL)
-			fleettest.Must(t, cluster.MovedFrom(t.Context(), "owner", 1))
-			stopped, began := at(t, cluster, "owner", "gate closed"), at(t, cluster, "free", "msg=running")
-			t.Logf("the successor began %v after the owner's gate closed", began.Sub(stopped))
-			if began.Before(stopped) {
-				t.Errorf("the successor began at %v, before the gate of the owner closed at %v", began, stopped)
-			}
-
-			way.Heal()
-			fleettest.AwaitLog(t, cluster, "owner", "the node's lease ended", time.Minute)
-			fleettest.Members(t, cluster, 2)
-			fleettest.Done(t, cluster, 1, time.Minute)
-			fleettest.CheckParts(t, out, rows)
-			fleettest.NoNoise(t, cluster, "owner")
+			checkCutOffOwner(t, cut)
 		})
 	}
 }
 
+func BenchmarkBoundStopOfACutOffOwner(b *testing.B) {
+	for name, cut := range cuts {
+		b.Run(name, func(b *testing.B) {
+			benchmarkDelay(b, fleettest.TTL, func() time.Duration {
+				gateClosed, ownershipLost := checkCutOffOwner(b, cut)
+				if ownershipLost > 2*fleettest.TTL {
+					b.Errorf("the owner gave up after %v, want at most %v", ownershipLost, 2*fleettest.TTL)
+				}
+
+				return gateClosed
+			})
+		})
+	}
+}
+
+var cuts = map[string][]harness.Direction{
+	"nothing passes":   {harness.Requests, harness.Replies},
+	"replies are lost": {harness.Replies},
+}
+
+// checkCutOffOwner returns how long after the cut the owner reacted.
+func checkCutOffOwner(t testing.TB, cut []harness.Direction) (gateClosed, ownershipLost time.Duration) {
+	etcd := harness.Etcd(t, 1)
+	way := harness.NewProxy(t, etcd.Members[0].Addr)
+	cluster := fleettest.New(t, fleettest.Hooks)
+	cluster.Coordinator = etcd.URL()
+	in, out := growing.CSV(t, cluster.Dir, 1, zombieRate), filepath.Join(cluster.Dir, "out")
+	fleettest.Must(t, cluster.StartAt("owner", "etcd://"+way.Addr))
+	fleettest.Apply(t, cluster, in.Parts("r", out, "batch_size: 30", "roll: {age: 250ms}"))
+	fleettest.AwaitParts(t, out, 2)
+	fleettest.Must(t, cluster.Start("free"))
+	fleettest.Members(t, cluster, 2)
+
+	way.Still(cut...)
+	cutAt := time.Now()
+	fleettest.AwaitLog(t, cluster, "owner", "lost ownership", time.Minute)
+	fleettest.Must(t, cluster.MovedFrom(t.Context(), "owner", 1))
+	stopped, began := at(t, cluster, "owner", "gate closed"), at(t, cluster, "free", "msg=running")
+	t.Logf("the successor began %v after the owner's gate closed", began.Sub(stopped))
+	if began.Before(stopped) {
+		t.Errorf("the successor began at %v, before the gate of the owner closed at %v", began, stopped)
+	}
+
+	way.Heal()
+	fleettest.AwaitLog(t, cluster, "owner", "the node's lease ended", time.Minute)
+	fleettest.Members(t, cluster, 2)
+	in.CheckParts(cluster, "r", out)
+	fleettest.NoNoise(t, cluster, "owner")
+
+	return stopped.Sub(cutAt), at(t, cluster, "owner", "lost ownership").Sub(cutAt)
+}
+
 // at returns when text first appeared in a node's log. All nodes use the same clock.
-func at(t *testing.T, cluster *fleet.Fleet, node, text string) time.Time {
+func at(t testing.TB, cluster *fleet.Fleet, node, text string) time.Time {
 	t.Helper()
 	for line := range strings.Lines(cluster.Log(node)) {
 		if strings.Contains(line, text) {
@@ -91,28 +117,28 @@ func TestOwnerCutOffFromItsOutputKeepsTriesGivesUpAndGoesOn(t *testing.T) {
 	cluster := fleettest.New(t, fleettest.Hooks)
 	cluster.Coordinator = harness.Etcd(t, 1).URL()
 	fleettest.Start(t, cluster, "n1")
-	in := fleettest.CSV(t, cluster.Dir, "in.csv", 1, zombieRows-100)
-	fleettest.Apply(t, cluster, fleettest.Paced(intoPostgres("r", in, db)+"    give_up_after: 12s\n", zombieRate))
+	in := growing.CSV(t, cluster.Dir, 1, zombieRate)
+	fleettest.Apply(t, cluster, intoPostgres(in, db)+"    give_up_after: 12s\n")
 	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "rows are written", func(fleet.Leases) bool { return rowsIn(t, db) > 0 }))
 	cut := time.Now()
 	pg.Kill()
-	fleettest.GrowCSV(t, in, zombieRows-99, 100)
-	state := func(within time.Duration, state, owner string) {
+	rows := in.Stop()
+	state := func(state, owner string) {
 		t.Helper()
-		fleettest.Must(t, cluster.Until(t.Context(), within, "the partition is "+state, func(leases fleet.Leases) bool {
+		fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "the partition is "+state, func(leases fleet.Leases) bool {
 			return len(leases) == 1 && leases[0].State == state && leases[0].Owner == owner && leases[0].Reason != ""
 		}))
 	}
-	state(12*time.Second, "acquiring", "n1") // kept, with a reason
-	state(time.Minute, "quarantined", "")    // released
+	state("acquiring", "n1") // kept, with a reason
+	state("quarantined", "") // released
 	if elapsed := time.Since(cut); elapsed < 12*time.Second {
 		t.Errorf("released %v after the cut, before give_up_after", elapsed)
 	}
 
 	pg.Restart(t)
-	fleettest.Done(t, cluster, 1, 2*time.Minute)
-	if size := rowsIn(t, db); size != zombieRows {
-		t.Errorf("%d rows, want %d", size, zombieRows)
+	in.Finish(cluster, "r")
+	if size := rowsIn(t, db); size != rows {
+		t.Errorf("%d rows, want %d", size, rows)
 	}
 }
 
@@ -162,6 +188,8 @@ func claim(t *testing.T, store checkpoint.Store, epoch uint64, run string) check
 
 // A valid write of an owner is delayed. It arrives after the successor's claim, and
 // again after the successor's first write.
+//
+//tier:soak mysql
 func TestWriteThatArrivesAfterTheSuccessorsClaimIsRefused(t *testing.T) {
 	t.Parallel()
 	for kind := range sqlStores {
@@ -201,6 +229,8 @@ func TestWriteThatArrivesAfterTheSuccessorsClaimIsRefused(t *testing.T) {
 
 // A write succeeds, but its reply is lost with the connection. The owner reads the
 // record, finds its own write and does not repeat it.
+//
+//tier:soak mysql
 func TestLostReplyOfAWriteIsLookedForAndIsSuccess(t *testing.T) {
 	t.Parallel()
 	for kind := range sqlStores {

@@ -31,6 +31,7 @@ func expectFewReads(t *testing.T, database string, deletes int64) {
 	}
 }
 
+//tier:soak equal_times|collated_text
 func TestABacklogOfEventsIsNotScannedForEachBatch(t *testing.T) {
 	t.Parallel()
 	const events = 30000

@@ -208,6 +208,7 @@ func mysqlEvents(t *testing.T, server *harness.MySQLAccess, json string, isCaptu
 	return db
 }
 
+//tier:soak mysql|mysql_cdc|mariadb|sqlite
 func TestEventsArriveAsTheApplicationWroteThem(t *testing.T) {
 	t.Parallel()
 	// MySQL stores no text of JSON.
@@ -272,6 +273,8 @@ func testEventValues(t *testing.T, db eventDatabase) {
 }
 
 // The rows fill several batches and statements. The delete must not wait for the row that is not committed.
+//
+//tier:soak
 func TestAnOpenTransactionInMySQLDelaysNoEvent(t *testing.T) {
 	t.Parallel()
 	server := harness.MySQL(t)
@@ -289,6 +292,7 @@ func TestAnOpenTransactionInMySQLDelaysNoEvent(t *testing.T) {
 	expect(t, "events", fmt.Sprint(len(events), len(slices.Compact(slices.Sorted(slices.Values(events)))), events[len(events)-1:]), "701 701 [late]")
 }
 
+//tier:soak transactions_false
 func TestEventsWithABadTopicAreDeadLetters(t *testing.T) {
 	t.Parallel()
 	for _, transactions := range []bool{true, false} {

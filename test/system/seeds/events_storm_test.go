@@ -195,6 +195,8 @@ func (f *eventFleet) strike(point, action string) {
 }
 
 // MQB_EVENT_STRIKES is the number of kills and freezes.
+//
+//tier:soak postgres_cdc
 func TestKafkaHasExactlyTheCommittedEventsInAStorm(t *testing.T) {
 	t.Parallel()
 	strikes := [][2]string{

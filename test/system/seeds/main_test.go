@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package seeds has the routes of the guide to delivery guarantees. Each test runs one of them on
 // real servers, and checks that it does what its description promises: also after a crash, and if
 // its input delivers records again.

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestMinIOTakesPartsButNoCheckpoints(t *testing.T) {
 	url := harness.StartMinIO(t)
 	r, send := newKafkaRoute(t, "kafka-to-s3.yaml", "kafka_to_s3", "MQB__KAFKA_TO_S3__OUTPUT__OBJECT_STORE__URL="+url)

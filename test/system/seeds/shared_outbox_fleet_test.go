@@ -232,6 +232,7 @@ func TestASharedOutboxBridgesAnOutageAndFailuresOfItsDrainer(t *testing.T) {
 	}
 }
 
+//tier:soak
 func TestOperatorsCannotLoseTheMessagesOfASharedOutboxByAccident(t *testing.T) {
 	b := newBridge(t)
 	fleettest.Start(t, b.Fleet, "a")

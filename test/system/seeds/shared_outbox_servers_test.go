@@ -26,6 +26,8 @@ func payloadsOf(messages []*paho.Publish) []string {
 // The process dies after the outbox has a message and before the input knows, and later after the broker
 // has one and before the outbox knows. Only the second crash repeats messages. The users have no
 // special rights.
+//
+//tier:soak MySQL
 func TestASharedOutboxSendsEachMessageThroughCrashes(t *testing.T) {
 	t.Parallel()
 	for name, newOutbox := range map[string]func(t *testing.T) string{

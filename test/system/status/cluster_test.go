@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package status tests what a cluster says about its partitions, and what that costs the coordinator.
 // The nodes, their actors and the API are real. They run on a simulated clock.
 package status

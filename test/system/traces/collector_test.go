@@ -1,3 +1,5 @@
+//go:build servers
+
 // Package traces_test runs routes with otel against a receiver that is built on the official OTLP types.
 package traces_test
 

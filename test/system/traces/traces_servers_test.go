@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+//tier:soak
 func TestOneTraceLeadsThroughHTTPKafkaAndNATS(t *testing.T) {
 	t.Parallel()
 	kafka, broker, c := harness.Kafka(t), harness.NATS(t), newCollector(t)
