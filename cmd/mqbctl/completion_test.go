@@ -46,7 +46,7 @@ func TestCompletionKnowsRoutesPartitionsAndNodes(t *testing.T) {
 	}
 }
 
-// Completion must not hang without a cluster. BenchmarkGivingUp bounds its time.
+// Completion must not hang without a cluster. BenchmarkBoundGivingUp bounds its time.
 func TestCompletionOfADeadServerIsEmptyAndQuick(t *testing.T) {
 	t.Parallel()
 	if got := runCompletion(t, closedPort(t), "pause", ""); len(got) != 0 {

@@ -301,8 +301,8 @@ func TestAMisconfiguredEndpointEndsAtOnceAndDoesNotReconnectForEver(t *testing.T
 	}
 }
 
-// BenchmarkGivingUp bounds how long a user waits for a command that can't succeed.
-func BenchmarkGivingUp(b *testing.B) {
+// BenchmarkBoundGivingUp bounds how long a user waits for a command that can't succeed.
+func BenchmarkBoundGivingUp(b *testing.B) {
 	b.Chdir(b.TempDir())
 	for _, name := range []string{"in.csv", "file"} {
 		if err := os.WriteFile(name, []byte("id\n1\n"), 0o600); err != nil {

@@ -13,12 +13,12 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func newTestSink(t *testing.T, name, config string) connectors.Sink {
 	t.Helper()

@@ -119,7 +119,7 @@ func drainAll(b *testing.B, broker *harness.KafkaBroker, topic string, partition
 	return total.Load()
 }
 
-func BenchmarkNoticingFailures(b *testing.B) {
+func BenchmarkBoundNoticingFailures(b *testing.B) {
 	authority := harness.NewAuthority(b)
 	for name, fail := range map[string]func(testing.TB){
 		"unreachable broker": testUnreachableBroker,

@@ -19,13 +19,13 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/listen"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
-	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/runs"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 // run starts a route and returns a function that ends it.
 func run(t *testing.T, epoch uint64, text string) (stop func() error) {
@@ -108,7 +108,7 @@ func exchange(t *testing.T, conn *client.Conn, text string) string {
 
 // Hazard: a client gets the answer of another one, or waits forever when the route ends.
 func TestEachClientGetsItsOwnAnswers(t *testing.T) {
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q, path: /events}}\noutput: {response: {}}\n", address))
 	defer listen.Shutdown(t.Context())
 	one, two := dial(t, "ws://"+address+"/events"), dial(t, "ws://"+address+"/events")
@@ -143,7 +143,7 @@ func TestEachClientGetsItsOwnAnswers(t *testing.T) {
 
 // Hazard: one client that doesn't read its answers stops the route for all others.
 func TestAClientThatReadsNothingHarmsNobody(t *testing.T) {
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q}}\noutput: {response: {}}\n", address))
 	defer listen.Shutdown(t.Context())
 	var sent atomic.Int64
@@ -159,7 +159,7 @@ func TestAClientThatReadsNothingHarmsNobody(t *testing.T) {
 	}
 
 	before := int64(-1)
-	harness.Eventually(t, 20*time.Second, func() error {
+	testkit.Eventually(t, 20*time.Second, func() error {
 		was := before
 		if before = sent.Load(); before == 0 || before != was {
 			return fmt.Errorf("the silent clients can still send: %d messages", before)
@@ -185,7 +185,7 @@ func TestAClientThatReadsNothingHarmsNobody(t *testing.T) {
 func TestLargeMessagesAreLimited(t *testing.T) {
 	defer listen.Shutdown(t.Context())
 	for limit, want := range map[string]client.StatusCode{"100KiB": client.StatusMessageTooBig, "2MiB": client.StatusTryAgainLater} {
-		address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+		address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 		stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q}}\noutput: {response: {}}\nmax_record_bytes: %s\n", address, limit))
 		conn := dial(t, "ws://"+address+"/")
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -239,7 +239,7 @@ func TestAnswersOfAServerDoNotHarmAnOutput(t *testing.T) {
 }
 
 func TestErrorsShowNoToken(t *testing.T) {
-	err := runs.Sink(t, fmt.Sprintf(`websocket: {url: "ws://user:hidden@127.0.0.1:%d/?token=hidden"}`, harness.FreePort(t))).Check(t.Context())
+	err := runs.Sink(t, fmt.Sprintf(`websocket: {url: "ws://user:hidden@127.0.0.1:%d/?token=hidden"}`, testkit.FreePort(t))).Check(t.Context())
 	if err == nil || strings.Contains(err.Error(), "hidden") || !strings.Contains(err.Error(), "connection refused") {
 		t.Errorf("got %v", err)
 	}
@@ -247,7 +247,7 @@ func TestErrorsShowNoToken(t *testing.T) {
 
 // Two routes, one as the client of the other.
 func TestMessagesPassFromARouteToAnother(t *testing.T) {
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	stopServer := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q, basic_auth: [u, p]}}\noutput: {memory: {topic: arrived, capacity: 1000}}\n", address))
 	defer listen.Shutdown(t.Context())
 	stopClient := run(t, 1, fmt.Sprintf("input: {static: {body: \"${gen:counter}\"}}\noutput: {websocket: {url: \"ws://%s/\", basic_auth: [u, p]}}\nexit_on_empty: true\nbatch_size: 500\n", address))
@@ -298,7 +298,7 @@ func TestMessagesPassFromARouteToAnother(t *testing.T) {
 
 // Hazard: wss:// goes out unencrypted.
 func TestAnUnencryptedServerIsNoAnswerToWSS(t *testing.T) {
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q}}\noutput: {response: {}}\n", address))
 	defer listen.Shutdown(t.Context())
 	defer func() { _ = stop() }()
@@ -308,7 +308,7 @@ func TestAnUnencryptedServerIsNoAnswerToWSS(t *testing.T) {
 }
 
 func TestOnlyClientsWithTheTokenConnect(t *testing.T) {
-	address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
+	address := fmt.Sprint("127.0.0.1:", testkit.FreePort(t))
 	stop := run(t, 1, fmt.Sprintf("input: {websocket: {url: %q, bearer_token: [old, new]}}\noutput: {response: {}}\n", address))
 	defer listen.Shutdown(t.Context())
 	defer func() { _ = stop() }()
@@ -345,7 +345,7 @@ func TestAnOutputSaysWhyTheServerHasClosed(t *testing.T) {
 	defer server.Close()
 
 	writer := runs.NewPartition(t).Writer(runs.Sink(t, fmt.Sprintf(`websocket: {url: "ws://%s"}`, server.Listener.Addr())))
-	harness.Eventually(t, 20*time.Second, func() error {
+	testkit.Eventually(t, 20*time.Second, func() error {
 		err := writer.Write(t.Context(), runs.Batch("x"), 0, 1)
 		if connectors.Classify(err) != connectors.ClassConnection || !strings.Contains(err.Error(), "subscription ended") {
 			return fmt.Errorf("the write returned %w", err)

@@ -5,10 +5,10 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { testkit.Main(m) }
 
 func TestURLs(t *testing.T) {
 	t.Parallel()

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -235,18 +234,23 @@ model:
 	},
 }
 
+// bridgeEndpoints are the types that mqb shares with mq-bridge.
+const bridgeEndpoints = `amqp aws clickhouse elasticsearch fanout file grpc http http_bulk ibmmq kafka meilisearch memory mongodb mqtt nats null
+	object_store openai_chat openai_embeddings postgres_cdc qdrant reader redis_streams request response sequence sqlx
+	static stream_buffer switch typesense websocket zeromq`
+
 //tier:soak amqp|aws|clickhouse
 func TestConfigurationsOfMQBridgeRun(t *testing.T) {
 	t.Parallel()
-	// mq-bridge has no mysql_cdc and no sync. TestKillAroundObjects… reads the objects of object_store, and the
+	// TestKillAroundObjects… reads the objects of object_store, and the
 	// package of ibmmq has a test like this one.
-	tested := []string{"ibmmq", "mysql_cdc", "object_store", "sync"}
+	tested := []string{"ibmmq", "object_store"}
 	for _, c := range bridgeConfigurations {
 		tested = append(tested, strings.Fields(c.endpoints)...)
 		t.Run(c.endpoints, c.run)
 	}
 
-	for _, name := range builtin.Registry().EndpointNames() {
+	for _, name := range strings.Fields(bridgeEndpoints) {
 		if !slices.Contains(tested, name) {
 			t.Errorf("no configuration for %s", name)
 		}
