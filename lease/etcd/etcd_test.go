@@ -128,7 +128,7 @@ func get(t testing.TB, c lease.Coordinator, key string) string {
 }
 
 // conformance runs the suite with three clients that know all members.
-func conformance(t testing.TB, members int) {
+func conformance(t *testing.T, members int) {
 	leasetest.Run(t, func(t *testing.T) *leasetest.Harness {
 		cluster := harness.Etcd(t, members)
 		h := &leasetest.Harness{TTL: time.Second, HistoryEvents: testHistory, Compact: func(t *testing.T) { cluster.Compact(t) }}
