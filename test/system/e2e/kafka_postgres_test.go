@@ -118,6 +118,7 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	f.Freeze(frozen)
 	moved(frozen)
 	f.Thaw(frozen)
+	fleettest.AwaitLog(t, f, frozen, "lost ownership", time.Minute)
 
 	landed(minRecords)
 	records = stop() * perRound
