@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -24,6 +24,14 @@ $(CASE_PARTS:%=soak-%): soak-cases-%:
 # The benchmarks that fail if something takes too long. They need the machine for themselves.
 soak-bounds:
 	$(SOAK_TEST) -p 1 -run '^$$' -bench '^BenchmarkBound[A-Z]' -benchtime 1x $$(grep -rl --include '*_test.go' '^func BenchmarkBound[A-Z]' . | xargs dirname | sort -u)
+
+# Ten kills at each step of a write.
+soak-kills:
+	MQB_CRASH_ROUNDS=10 $(SOAK_TEST) -run 'TestKill|ThroughKills' ./test/system/e2e
+
+# The fixed seeds of migrations, of which make test-all runs one for each source.
+soak-known-histories:
+	MQB_HISTORY_SEEDS=1-12 $(SOAK_TEST) -run 'TestHistories/(postgres|mariadb)$$' ./test/system/histories
 
 # The cluster in simulation, with new seeds.
 SECONDS ?= 600

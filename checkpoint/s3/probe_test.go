@@ -45,8 +45,6 @@ func refused(t *testing.T, url string) string {
 }
 
 // This server answers all sequential requests correctly.
-//
-//tier:soak
 func TestStoreThatComparesWhenThePutBeginsIsRefused(t *testing.T) {
 	t.Parallel()
 	server := harness.StartS3(t, harness.RacyS3Version)

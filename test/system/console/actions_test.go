@@ -218,7 +218,6 @@ func TestANodeIsDrainedAndItsPartitionsMoveOnThePage(t *testing.T) {
 	b.await(`.choice [aria-current]`, "^1 h$")
 }
 
-//tier:soak
 func TestABrowserSignsInAndOut(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)

@@ -12,7 +12,6 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-//tier:soak
 func TestTheScriptPassesItsLinterAndTypeChecker(t *testing.T) {
 	t.Parallel()
 	path, err := filepath.Abs("../../../cluster/internal/console/assets/console.js")

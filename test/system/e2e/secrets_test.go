@@ -18,8 +18,6 @@ import (
 
 // Failed logins often leak passwords. Neither the commands nor a node may show one, in any error,
 // log, status, route, event or metric (invariant 11).
-//
-//tier:soak
 func TestALoginThatFailsLeaksNoPasswordAnywhere(t *testing.T) {
 	t.Parallel()
 	const password = "hunter2-b71c"

@@ -44,7 +44,7 @@ const (
 //
 //	make soak-changes SEED=17 CHANGE_SEEDS=1
 //
-//tier:soak 1|3
+//tier:soak 3
 func TestChangesEndAsAFreshCopy(t *testing.T) {
 	forEachSeed(t, func(t *testing.T, random *rand.Rand, stores []store, counts *tally) {
 		runHistory(t, newHistory(random), stores, counts)
