@@ -115,7 +115,7 @@ type Engine struct {
 	fsm       *fsm
 	lessor    *lessor
 	stream    *streamLayer
-	transport *hraft.NetworkTransport
+	transport *transport
 	disk      *disk
 	raft      atomic.Pointer[hraft.Raft] // nil until Open has started it
 	peers     peers
@@ -231,12 +231,13 @@ func (e *Engine) startMember() error {
 		return err
 	}
 
-	e.transport = hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{
+	e.transport = &transport{hraft.NewNetworkTransportWithConfig(&hraft.NetworkTransportConfig{
 		ServerAddressProvider: e, Logger: logger, Stream: e.stream, MaxPool: 3, Timeout: 5 * time.Second,
 		// No pipeline. If a follower answers with a later term while another entry is
-		// in flight, the library's pipeline never ends, and Shutdown hangs.
+		// in flight, the library's pipeline never ends, and Shutdown hangs. It would
+		// also bypass transport.AppendEntries.
 		MaxRPCsInFlight: 1,
-	})
+	})}
 	conf := hraft.DefaultConfig()
 	conf.LocalID = hraft.ServerID(e.options.Node)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = e.options.HeartbeatTimeout, e.options.ElectionTimeout
