@@ -2,6 +2,7 @@ package listen
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"time"
 )
@@ -28,25 +29,31 @@ func withGrace(next http.Handler) http.HandlerFunc {
 		stop := context.AfterFunc(r.Context(), func() { time.AfterFunc(hangUpGrace, cancel) })
 		defer stop()
 
-		next.ServeHTTP(w, r.WithContext(ctx))
+		r = r.WithContext(ctx)
+		body := &watchedBody{ReadCloser: r.Body, hasEnded: r.Body == http.NoBody}
+		r.Body = body
+		next.ServeHTTP(w, r)
 
 		// The handler of a request that was received or hijacked sets its own deadlines.
 		if c, ok := ctx.Value(connKey{}).(*conn); ok && c.idleSince.Load() != 0 {
 			_ = c.SetWriteDeadline(time.Now().Add(idleTimeout))
-			if hasUnreadBody(r) {
+			if !body.hasEnded {
 				_ = c.SetReadDeadline(time.Now().Add(bodyGrace))
 			}
 		}
 	}
 }
 
-// hasUnreadBody reports whether a body of known length has not reached its end. It never waits.
-func hasUnreadBody(r *http.Request) bool {
-	if r.ContentLength <= 0 {
-		return false
-	}
+// watchedBody notes the end of a body. Asking a chunked body for it would wait for the client.
+type watchedBody struct {
+	io.ReadCloser
+	hasEnded bool
+}
 
-	_, err := r.Body.Read(nil)
+// Read implements io.Reader.
+func (b *watchedBody) Read(dst []byte) (int, error) {
+	n, err := b.ReadCloser.Read(dst)
+	b.hasEnded = b.hasEnded || err == io.EOF
 
-	return err == nil
+	return n, err
 }

@@ -144,10 +144,12 @@ func TestARefusalDoesNotWaitForTheBody(t *testing.T) {
 	e := endpoint(t, "a", "/a")
 	attach(t, e, echo)
 
-	c := dial(t, e)
-	c.expect("POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 100\r\n\r\nx", "404 no route listens at this path")
-	if _, err := c.in.ReadByte(); err != io.EOF {
-		t.Errorf("the connection stays open: %v", err)
+	for _, stalled := range []string{"Content-Length: 100\r\n\r\nx", "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n"} {
+		c := dial(t, e)
+		c.expect("POST /b HTTP/1.1\r\nHost: h\r\n"+stalled, "404 no route listens at this path")
+		if _, err := c.in.ReadByte(); err != io.EOF {
+			t.Errorf("%q: the connection stays open: %v", stalled, err)
+		}
 	}
 }
 
