@@ -158,6 +158,9 @@ var mutants = []mutant{
 	{"raft: candidates wait for slow disks", "lease/raft/disk_health.go",
 		`if conf.ElectionTimeout == timeout {`, `if true || conf.ElectionTimeout == timeout {`,
 		"lease/raft", "TestSlowDisksElectALeader"},
+	{"raft: only compared entries are committed", "lease/raft/transport.go",
+		`uint64(len(request.Entries)))`, `uint64(len(request.Entries))+1)`,
+		"lease/raft", "TestAFollowerNeverCommitsTheEntryOfADeposedLeader"},
 	{"lease: kept only while reads are answered", "lease/session.go",
 		`return s.options.Key == "" ||`, `return true ||`,
 		"lease", "TestALeaseEndsThoughKeepalivesArrive"},
@@ -168,7 +171,7 @@ var mutants = []mutant{
 	// What explain promises for combinations.
 	{"aggregate: a switch after it stores its choices", "route/choices.go",
 		`s.Edits && s.Varies`, `s.Edits && s.Varies && !s.Remembers`,
-		"test/simulation", "TestGeneratedRoutes"},
+		"test/simulation", "TestASwitchOnAnAggregateKeepsItsChoices"},
 	{"aggregate: a record gets its first result again", "middleware/aggregate_stage.go",
 		`if !s.site.Replays || s.config.ReadOnly {`, `if true {`,
 		"test/simulation", "TestGeneratedRoutes"},

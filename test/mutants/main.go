@@ -55,12 +55,17 @@ func run(ctx context.Context) error {
 		}
 
 		started := time.Now()
-		what, err := mutant.run(ctx, dir)
+		what, output, err := mutant.run(ctx, dir)
 		if err != nil {
 			return fmt.Errorf("%s: %w", mutant.guard, err)
 		}
 
 		fmt.Printf("%-8s %5.1f s  %s: %s\n", what, time.Since(started).Seconds(), mutant.guard, mutant.test)
+		if what == red {
+			// It lets the reader check that the mutant has caused the failure.
+			fmt.Printf("%18s%.160s\n", "", testMessage.FindString(output))
+		}
+
 		if what != red {
 			survived = append(survived, mutant.guard)
 		}
@@ -82,20 +87,25 @@ const (
 	green = "SURVIVED"
 )
 
-func (m mutant) run(ctx context.Context, dir string) (string, error) {
+// testMessage matches a line that a test has logged, or a panic.
+var testMessage = regexp.MustCompile(`(?m)(\w+\.go:\d+: |^panic: ).*`)
+
+// run returns what became of the mutant, and the output of its test.
+func (m mutant) run(ctx context.Context, dir string) (what, output string, err error) {
 	overlay, err := m.overlay(dir)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 
 	var out, failed bytes.Buffer
-	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers", "-count=1", "-vet=off", "-json", "-timeout", "4m", "-run", pattern(m.test), "./"+m.pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers", "-count=1", "-vet=off", "-ldflags=-s -w", "-json", "-failfast",
+		"-timeout", "4m", "-run", pattern(m.test), "./"+m.pkg)
 	// Use the environment, so that tests that build the product build the mutant.
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	cmd.Stdout, cmd.Stderr = &out, &failed
 	runErr := cmd.Run()
 	if ctx.Err() != nil {
-		return "", ctx.Err()
+		return "", "", ctx.Err()
 	}
 
 	ran, broke := false, false
@@ -116,14 +126,14 @@ func (m mutant) run(ctx context.Context, dir string) (string, error) {
 	var exit *exec.ExitError
 	switch {
 	case runErr != nil && !errors.As(runErr, &exit):
-		return "", runErr
+		return "", "", runErr
 	case !ran:
-		return "", fmt.Errorf("%s did not run: %s%s", m.test, failed.String(), log.String())
+		return "", "", fmt.Errorf("%s did not run: %s%s", m.test, failed.String(), log.String())
 	case broke, runErr != nil: // a panic ends the process before the test has a result
-		return red, nil
+		return red, log.String(), nil
 	}
 
-	return green, nil
+	return green, log.String(), nil
 }
 
 // overlay writes the edited file and the overlay list for the compiler.
