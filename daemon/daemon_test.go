@@ -25,6 +25,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -69,13 +70,13 @@ type process struct {
 }
 
 // startNode starts mqbd and waits until it listens.
-func startNode(t *testing.T, dir string, env []string, args ...string) *process {
+func startNode(t testing.TB, dir string, env []string, args ...string) *process {
 	t.Helper()
 	return startNodeWith(t, dir, client.Access{}, env, args...)
 }
 
 // startNodeWith is startNode with credentials for the client.
-func startNodeWith(t *testing.T, dir string, access client.Access, env []string, args ...string) *process {
+func startNodeWith(t testing.TB, dir string, access client.Access, env []string, args ...string) *process {
 	t.Helper()
 	p := launchProcess(t, dir, env, args...)
 	_, rest, _ := strings.Cut(p.waitForLine(t, "node started"), "address=")
@@ -91,7 +92,7 @@ func startNodeWith(t *testing.T, dir string, access client.Access, env []string,
 }
 
 // launchProcess starts mqbd in the working directory dir.
-func launchProcess(t *testing.T, dir string, env []string, args ...string) *process {
+func launchProcess(t testing.TB, dir string, env []string, args ...string) *process {
 	t.Helper()
 	p := &process{cmd: exec.Command(os.Args[0], args...)}
 	p.cmd.Dir = dir
@@ -121,7 +122,7 @@ func launchProcess(t *testing.T, dir string, env []string, args ...string) *proc
 }
 
 // waitForLine reads the log until a line contains text.
-func (p *process) waitForLine(t *testing.T, text string) string {
+func (p *process) waitForLine(t testing.TB, text string) string {
 	t.Helper()
 	for p.line.Scan() {
 		fmt.Fprintln(&p.log, p.line.Text())
@@ -144,7 +145,7 @@ func (p *process) wait() int {
 }
 
 // eventually polls until ok returns true.
-func eventually[T any](t *testing.T, what string, ask func(context.Context) (T, error), ok func(T) bool) T {
+func eventually[T any](t testing.TB, what string, ask func(context.Context) (T, error), ok func(T) bool) T {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -181,7 +182,7 @@ func releaseInput(t *testing.T, p *process, dir string) {
 }
 
 // fileRoute writes the configuration of a route from files to parts in dir/out. It trickles until releaseInput.
-func fileRoute(t *testing.T, dir string) string {
+func fileRoute(t testing.TB, dir string) string {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Join(dir, "in"), 0o755); err != nil {
 		t.Fatal(err)
@@ -281,6 +282,16 @@ func TestDefaultsMakeAWorkingNodeThatDrainsOnSIGTERM(t *testing.T) {
 
 func TestSecondSignalStopsAtOnce(t *testing.T) {
 	t.Parallel()
+	signalTwice(t)
+}
+
+func BenchmarkBoundSecondSignal(b *testing.B) {
+	for b.Loop() {
+		signalTwice(b)
+	}
+}
+
+func signalTwice(t testing.TB) {
 	dir := t.TempDir()
 	// The service never answers, and the drain waits for that write.
 	var isWriting atomic.Bool
@@ -306,8 +317,9 @@ func TestSecondSignalStopsAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	deadline := time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() })
+	began, deadline := time.Now(), time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() })
 	p.wait()
+	testkit.BoundInBenchmark(t, "stop", time.Since(began), 4*time.Second)
 	if !deadline.Stop() {
 		t.Error("the node still waited for its drain after the second signal")
 	}

@@ -9,15 +9,27 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/events"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/test/freeze"
 )
 
 func TestHistoryEventsAndDoctorTellOfANodeThatFreezesAndDies(t *testing.T) {
 	t.Parallel()
+	inspectFrozenNode(t)
+}
+
+func BenchmarkBoundEventsWithAFrozenNode(b *testing.B) {
+	for b.Loop() {
+		inspectFrozenNode(b)
+	}
+}
+
+func inspectFrozenNode(t testing.TB) {
 	dir := t.TempDir()
 	routes := fileRoute(t, dir)
 	nodes := map[string]*process{}
@@ -81,7 +93,9 @@ func TestHistoryEventsAndDoctorTellOfANodeThatFreezesAndDies(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	began := time.Now()
 	frozen, err := one.Events(t.Context(), "", told.Cursor)
+	testkit.BoundInBenchmark(t, "events", time.Since(began), 4*time.Second)
 	if err != nil || len(frozen.Unreachable) != 1 || frozen.Unreachable[0].Node != "n3" {
 		t.Errorf("events with a frozen node: %+v %v", frozen.Unreachable, err)
 	}

@@ -11,10 +11,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/mysql"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/freeze"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -91,9 +93,18 @@ func runOwner(ctx context.Context, url string) error {
 // default of 8 hours. The next claim ends its session and rolls its changes back.
 func TestFrozenOwnerThatHoldsTheRowLosesIt(t *testing.T) {
 	t.Parallel()
+	claimFromFrozenOwner(t)
+}
+
+func BenchmarkBoundClaimFromAFrozenOwner(b *testing.B) {
+	for b.Loop() {
+		claimFromFrozenOwner(b)
+	}
+}
+
+func claimFromFrozenOwner(t testing.TB) {
 	server := harness.MariaDB(t)
-	db := server.NewDatabase(t)
-	url := server.URL(db)
+	url := server.URL(server.NewDatabase(t))
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), ownerEnv+"="+url)
 	in, err := cmd.StdinPipe()
@@ -123,17 +134,16 @@ func TestFrozenOwnerThatHoldsTheRowLosesIt(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// A claim that waits for the server's lock timeout misses the deadline.
-	harness.MariaDBExec(t, server.Connect(t, db), "SET GLOBAL innodb_lock_wait_timeout = 3600")
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 
-	s := open(t, url)
+	s, began := open(t, url), time.Now()
 	claimed, err := checkpoint.Claim(ctx, s, claimRequest(2, ""))
 	if err != nil {
 		t.Fatal(err)
 	}
 
+	testkit.BoundInBenchmark(t, "claim", time.Since(began), 20*time.Second)
 	if claimed.Record.Epoch != 2 || claimed.Record.Version != 2 {
 		t.Fatalf("claimed %+v", claimed.Record)
 	}

@@ -21,7 +21,7 @@ func record(epoch, version uint64) checkpoint.Record {
 	return checkpoint.Record{ClusterUID: "c", Epoch: epoch, Run: "r", Version: version}
 }
 
-func open(t *testing.T, url string) *mysql.Store {
+func open(t testing.TB, url string) *mysql.Store {
 	t.Helper()
 	s := openStore(t, url)
 	t.Cleanup(func() { _ = s.Close() })

@@ -33,7 +33,7 @@ func TestStore(t *testing.T) {
 	})
 }
 
-func openStore(t *testing.T, url string) *mysql.Store {
+func openStore(t testing.TB, url string) *mysql.Store {
 	t.Helper()
 	s, err := mysql.Open(t.Context(), url)
 	if err != nil {

@@ -312,13 +312,13 @@ func BenchmarkBoundGivingUp(b *testing.B) {
 
 	port := fmt.Sprintf("127.0.0.1:%d", harness.FreePort(b))
 	for _, c := range []struct {
-		name, command string
-		bound         time.Duration
+		name, command, want string
+		bound               time.Duration
 	}{
-		{"dead output", "copy in.csv postgres://u@" + port + "/d?table=t --connect-timeout 3s --data-dir state", 25 * time.Second},
-		{"dead input", "copy kafka://" + port + "/t null: --connect-timeout 3s --data-dir state", 25 * time.Second},
-		{"wrong output", "copy in.csv file/ --drain=false --connect-timeout 1s --data-dir state", 10 * time.Second},
-		{"completion", "__complete --server " + port + " pause o", 5 * time.Second},
+		{"dead output", "copy in.csv postgres://u@" + port + "/d?table=t --connect-timeout 3s --data-dir state", "connection refused", 25 * time.Second},
+		{"dead input", "copy kafka://" + port + "/t null: --connect-timeout 3s --data-dir state", "connection refused", 25 * time.Second},
+		{"wrong output", "copy in.csv file/ --drain=false --connect-timeout 1s --data-dir state", "director", 10 * time.Second},
+		{"completion", "__complete --server " + port + " pause o", "ShellCompDirectiveNoFileComp", 5 * time.Second},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			var printed strings.Builder
@@ -326,8 +326,8 @@ func BenchmarkBoundGivingUp(b *testing.B) {
 				execute(b.Context(), strings.Fields(c.command), strings.NewReader(""), &printed, &printed)
 			}
 
-			if took := b.Elapsed() / time.Duration(b.N); took > c.bound {
-				b.Errorf("took %v: %s", took, &printed)
+			if took := b.Elapsed() / time.Duration(b.N); took > c.bound || !strings.Contains(printed.String(), c.want) {
+				b.Errorf("took %v, want %q within %v: %s", took, c.want, c.bound, &printed)
 			}
 		})
 	}

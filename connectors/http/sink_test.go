@@ -313,11 +313,15 @@ func TestASlowServiceIsRetried(t *testing.T) {
 	s := newService(t, nil)
 	s.block = make(chan struct{})
 	defer close(s.block)
-	began := time.Now()
-	err := openWriter(t, s.URL, ", request_timeout_ms: 50").Write(t.Context(), batchOf("x"), 0, 1)
+
+	// The deadline is shorter than the default timeout, so the write fails by the setting or not at all.
+	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
+	defer cancel()
+
+	err := openWriter(t, s.URL, ", request_timeout_ms: 50").Write(ctx, batchOf("x"), 0, 1)
 	var rows *connectors.RowsError
-	if !errors.As(err, &rows) || connectors.Classify(rows.Rows[0].Err) != connectors.ClassConnection || time.Since(began) > 10*time.Second {
-		t.Errorf("got %v after %v", err, time.Since(began))
+	if !errors.As(err, &rows) || connectors.Classify(rows.Rows[0].Err) != connectors.ClassConnection || ctx.Err() != nil {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -31,7 +32,7 @@ func testUnknownTopic(t testing.TB) {
 		}
 	}
 
-	boundInBenchmark(t, began, 5*time.Second)
+	testkit.BoundInBenchmark(t, "failure", time.Since(began), 5*time.Second)
 }
 
 func TestBrokerKilledAndStartedAgainWhileReading(t *testing.T) {

@@ -29,5 +29,5 @@ func testUnreachableBroker(t testing.TB) {
 		t.Fatalf("%v", err)
 	}
 
-	boundInBenchmark(t, began, 5*time.Second)
+	testkit.BoundInBenchmark(t, "failure", time.Since(began), 5*time.Second)
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -211,7 +212,7 @@ func testWrongLogins(t testing.TB, b *harness.KafkaBroker, a *harness.Authority)
 			t.Errorf("%s: %s: %v", c.name, connectors.Classify(err), err)
 		}
 
-		boundInBenchmark(t, began, 10*time.Second)
+		testkit.BoundInBenchmark(t, "failure", time.Since(began), 10*time.Second)
 
 		if said := fmt.Sprintf("%v %+v %s", err, err, &log); strings.Contains(said, secret) {
 			t.Errorf("%s: the password is in %s", c.name, said)
@@ -239,7 +240,7 @@ func testLoginTakenBack(t testing.TB, b *harness.KafkaBroker, a *harness.Authori
 		t.Errorf("%s: %v", c, err)
 	}
 
-	boundInBenchmark(t, began, 30*time.Second)
+	testkit.BoundInBenchmark(t, "failure", time.Since(began), 30*time.Second)
 
 	// The partition's next run reports the cause.
 	if _, err := s.Open(t.Context(), s.testClaim(t, 0, end)); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "username") {

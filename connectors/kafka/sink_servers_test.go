@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sinktest"
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -452,7 +453,7 @@ func testWriteToKilledBroker(t testing.TB) {
 		t.Fatalf("%v", err)
 	}
 
-	boundInBenchmark(t, began, 15*time.Second)
+	testkit.BoundInBenchmark(t, "failure", time.Since(began), 15*time.Second)
 
 	b.Restart(t)
 	if err := w.Write(t.Context(), in, 1, 3); err != nil {
@@ -488,7 +489,7 @@ func testWriteToDeletedTopic(t testing.TB) {
 		t.Fatalf("%s: %v", c, err)
 	}
 
-	boundInBenchmark(t, began, 15*time.Second)
+	testkit.BoundInBenchmark(t, "failure", time.Since(began), 15*time.Second)
 
 	if err := mustOpenSink(t, s).Write(t.Context(), in, 0, in.Len()); err != nil {
 		t.Fatal(err)
