@@ -23,9 +23,11 @@ func newTable(url string, value func(query string) int) table {
 	}
 }
 
-// routeFrom returns the exactly-once route r from growing files to the table.
-func (output table) routeFrom(in *growing.Files) string {
-	return in.Paced(fmt.Sprintf(`routes:
+// routeFrom returns the exactly-once route r from growing files to the table, at the rate of the files.
+func (output table) routeFrom(in *growing.Files) string { return in.Paced(output.unpacedRouteFrom(in)) }
+
+func (output table) unpacedRouteFrom(in *growing.Files) string {
+	return fmt.Sprintf(`routes:
   r:
     input:
       file: {path: %q, format: csv}
@@ -34,7 +36,7 @@ func (output table) routeFrom(in *growing.Files) string {
     checkpoint_interval: 10ms
     required_delivery: exactly-once
     shared_storage: true
-`, in.Pattern, output.output))
+`, in.Pattern, output.output)
 }
 
 // sqliteTable leaves it to the route to create the table.

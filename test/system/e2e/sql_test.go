@@ -194,26 +194,28 @@ func TestADatabaseThatIsKilledHasEachRowOnceWhenItIsBack(t *testing.T) {
 		in := growing.CSV(t, dir, 1, 500)
 		args := []string{"run", fleettest.Write(t, dir, "spec.yaml", output.routeFrom(in)+"    give_up_after: 3m\n"), "--data-dir", filepath.Join(dir, "state")}
 		run := harness.Start(t, harness.Spec{Path: ctl, Args: append(args, "--follow"), Dir: dir})
-		awaitRows := func(want int) {
+		awaitMoreRows := func() {
+			before, _ := output.count()
 			fleettest.Must(t, fleet.Eventually(t.Context(), 3*time.Minute, func() error {
-				if rows, _ := output.count(); rows < want {
-					return fmt.Errorf("%d of %d rows", rows, want)
+				if rows, _ := output.count(); rows <= before {
+					return fmt.Errorf("still %d rows", rows)
 				}
 
 				return nil
 			}))
 		}
 
+		awaitMoreRows()
 		for range kills {
-			before, _ := output.count()
-			awaitRows(before + 1)
 			kill()
 			restart(t)
+			awaitMoreRows()
 		}
 
+		// At the rate of the file, the backlog would take as long as all restarts together.
 		records := in.Stop()
-		awaitRows(records)
 		run.Stop()
+		fleettest.Write(t, dir, "spec.yaml", output.unpacedRouteFrom(in))
 		_, err := fleet.Run(t.Context(), ctl, args...)
 		fleettest.Must(t, err)
 
