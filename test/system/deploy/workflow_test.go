@@ -10,13 +10,13 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-func TestTheWorkflowIsValidAndRunsTheScriptOfCI(t *testing.T) {
+func TestTheWorkflowsAreValidAndRunTheScriptOfCI(t *testing.T) {
 	t.Parallel()
 	const workflow = ".github/workflows/test.yml"
 	if !strings.Contains(readFile(t, projectRoot(t), workflow), "- run: .ci/run\n") {
 		t.Errorf("%s doesn't run .ci/run", workflow)
 	}
 
-	_, err := runCommand(t, time.Minute, nil, harness.CondaProgram(t, "actionlint", "actionlint=1.7.12"), workflow)
+	_, err := runCommand(t, time.Minute, nil, harness.CondaProgram(t, "actionlint", "actionlint=1.7.12"), workflow, ".github/workflows/soak.yml")
 	must(t, err)
 }
