@@ -68,6 +68,7 @@ func Eventually(t testing.TB, within time.Duration, cond func() error) {
 	t.Helper()
 	deadline := time.Now().Add(within)
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
+		began := time.Now()
 		err := cond()
 		if err == nil {
 			return
@@ -77,6 +78,12 @@ func Eventually(t testing.TB, within time.Duration, cond func() error) {
 			t.Fatalf("still failing after %v: %v", within, err)
 		}
 
-		time.Sleep(pause)
+		time.Sleep(PauseAfter(began, pause))
 	}
+}
+
+// PauseAfter returns how long to wait after a poll, which is at least the given pause. A poll that starts a
+// program or a database session is expensive, and would otherwise take the CPU from the work that it waits for.
+func PauseAfter(began time.Time, pause time.Duration) time.Duration {
+	return max(pause, min(3*time.Since(began), 300*time.Millisecond))
 }

@@ -20,6 +20,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/testkit"
 	"github.com/mqbridge/mqb/test/freeze"
 )
 
@@ -268,13 +269,14 @@ func Run(ctx context.Context, path string, args ...string) ([]byte, error) {
 func Eventually(ctx context.Context, within time.Duration, check func() error) error {
 	deadline := time.Now().Add(within)
 	for {
+		began := time.Now()
 		err := check()
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
 
 		select {
-		case <-time.After(100 * time.Millisecond):
+		case <-time.After(testkit.PauseAfter(began, 100*time.Millisecond)):
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
 		}

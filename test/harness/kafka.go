@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -157,7 +158,12 @@ func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
 
 	jvm := opts.JVM
 	if jvm == nil {
-		jvm = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xms128m", "-Xmx384m"}
+		classes, err := cachedDir("kafka-"+kafkaVersion+"-classes", archiveKafkaClasses)
+		if err != nil {
+			return nil, err
+		}
+
+		jvm = quickJVM("-XX:SharedArchiveFile=" + filepath.Join(classes, "kafka.jsa"))
 	}
 
 	if opts.Tokens != nil {
@@ -173,6 +179,28 @@ func newKafka(dir string, opts KafkaOptions) (*KafkaBroker, error) {
 	}
 	b.proc, err = startProcess(context.Background(), b.spec)
 	return b, err
+}
+
+func quickJVM(option string) []string {
+	return []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xms128m", "-Xmx384m", option}
+}
+
+// archiveKafkaClasses saves the classes that a broker loads, which halves the CPU time of each later start.
+// Another version of Java ignores the archive.
+func archiveKafkaClasses(dir string) error {
+	home := filepath.Join(dir, "broker")
+	defer os.RemoveAll(home)
+
+	broker, err := newKafka(home, KafkaOptions{JVM: quickJVM("-XX:ArchiveClassesAtExit=" + filepath.Join(dir, "kafka.jsa"))})
+	if err != nil {
+		return err
+	}
+
+	// Stop would kill a slow Java while it writes the archive. The exit code only names the signal.
+	broker.Process().Signal(syscall.SIGTERM)
+	_ = broker.Process().Wait()
+
+	return nil
 }
 
 func (b *KafkaBroker) checkReady(ctx context.Context) error {

@@ -5,7 +5,9 @@ package spec
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -66,10 +68,9 @@ func (c check) search(t *testing.T, broken bool) {
 		optimize = "-O0" // a control fails sooner than gcc optimizes it
 	}
 
-	runCommand(t, dir, "spin", append(args, "-a", model)...)
-	runCommand(t, dir, "gcc", optimize, "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM="+memoryMiB, "-o", "pan", "pan.c")
+	verifier := buildVerifier(t, model, args, []string{optimize, "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM=" + memoryMiB})
 	began := time.Now()
-	out := runCommand(t, dir, "./pan", "-m200000")
+	out := runCommand(t, dir, verifier, "-m200000")
 	took := time.Since(began).Round(10 * time.Millisecond)
 
 	violated := bytes.Contains(out, []byte("assertion violated"))
@@ -89,6 +90,24 @@ func (c check) search(t *testing.T, broken bool) {
 	t.Logf("%v: %s", took, findLine(out, "states, stored"))
 }
 
+// buildVerifier compiles a model once for each version of its text.
+func buildVerifier(t *testing.T, model string, spinArgs, gccArgs []string) string {
+	text, err := os.ReadFile(model)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	version := sha256.Sum256(fmt.Append(text, spinArgs, gccArgs))
+	built := harness.Cached(t, fmt.Sprintf("verifier-%x", version[:8]), func(dir string) error {
+		runCommand(t, dir, "spin", append(spinArgs, "-a", model)...)
+		runCommand(t, dir, "gcc", append(gccArgs, "-o", "pan", "pan.c")...)
+
+		return nil
+	})
+
+	return filepath.Join(built, "pan")
+}
+
 // trail returns the counterexample as text.
 func (c check) trail(t *testing.T, dir string, args []string, model string) []byte {
 	if _, err := os.Stat(filepath.Join(dir, c.model+".pml.trail")); errors.Is(err, os.ErrNotExist) {
@@ -104,10 +123,6 @@ func runCommand(t *testing.T, dir, name string, args ...string) []byte {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Dir = dir
-	if name == "./pan" {
-		cmd.Path = filepath.Join(dir, "pan")
-	}
-
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, out)

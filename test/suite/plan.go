@@ -22,6 +22,12 @@ const sequential = "cluster/plan"
 var withoutRace = []string{
 	"TestAFullRestartAtNewAddressesKeepsEverything",  // the detector sees a race of a library
 	"TestTenThousandPartitionsArePlacedAndTakenOver", // it would take over a minute
+
+	// These only compute, which takes ten times as long with the detector.
+	"TestABatchOfBombsBelowTheLimitStopsItsRouteAndNotTheNode",
+	"TestChangesGiveTheRowsOfAFreshCopy",
+	"TestDecompressionBombIsRefusedBeforeItsBytesAreThere",
+	"TestLargeResultsAreReadAgainFromSeveralPages",
 }
 
 // slowest start first, so that none of them runs alone at the end.
