@@ -22,7 +22,7 @@ import (
 // TestSyncs runs the engine between two databases in memory, through migrations, kills, freezes and lost
 // replies. Each state of the target must be one of the source, and no owner may write after its successor's claim.
 //
-//tier:soak [2-5]\d\d
+// All seeds run in make test, since two mutants survive the first 280.
 func TestSyncs(t *testing.T) {
 	runSeeds(t, 500, func(t *testing.T, seed uint64) {
 		w := newSyncWorld(t, seed)
