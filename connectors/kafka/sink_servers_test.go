@@ -310,7 +310,7 @@ func TestHealthyMessagesAreNotLostBehindOneThatIsRefused(t *testing.T) {
 				var n int
 				_, _ = fmt.Sscan(string(r.Value), &n)
 				if before, ok := last[string(r.Key)]; ok && before > n {
-					t.Errorf("key %s: %d stands behind %d", r.Key, n, before)
+					t.Errorf("key %s: %d comes after %d", r.Key, n, before)
 				}
 
 				last[string(r.Key)] = n

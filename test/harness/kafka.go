@@ -185,7 +185,7 @@ func quickJVM(option string) []string {
 	return []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-Xms128m", "-Xmx384m", option}
 }
 
-// archiveKafkaClasses saves the classes that a broker loads, which halves the CPU time of each later start.
+// archiveKafkaClasses saves the classes that a broker loads, which nearly halves the CPU time of later starts.
 // Another version of Java ignores the archive.
 func archiveKafkaClasses(dir string) error {
 	home := filepath.Join(dir, "broker")

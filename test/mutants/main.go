@@ -62,11 +62,9 @@ func run(ctx context.Context) error {
 
 		fmt.Printf("%-8s %5.1f s  %s: %s\n", what, time.Since(started).Seconds(), mutant.guard, mutant.test)
 		if what == red {
-			// It lets the reader check that the mutant has caused the failure.
+			// The first message lets the reader check that the mutant caused the failure.
 			fmt.Printf("%18s%.160s\n", "", testMessage.FindString(output))
-		}
-
-		if what != red {
+		} else {
 			survived = append(survived, mutant.guard)
 		}
 

@@ -23,7 +23,7 @@ var withoutRace = []string{
 	"TestAFullRestartAtNewAddressesKeepsEverything",  // the detector sees a race of a library
 	"TestTenThousandPartitionsArePlacedAndTakenOver", // it would take over a minute
 
-	// These only compute, which takes ten times as long with the detector.
+	// These only compute, which takes far longer with the detector.
 	"TestABatchOfBombsBelowTheLimitStopsItsRouteAndNotTheNode",
 	"TestChangesGiveTheRowsOfAFreshCopy",
 	"TestDecompressionBombIsRefusedBeforeItsBytesAreThere",
