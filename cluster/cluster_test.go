@@ -73,6 +73,9 @@ func TestFlappingNodeIsNotFollowed(t *testing.T) {
 		cluster.startNode("n1")
 		cluster.startNode("n2")
 		cluster.waitFor(testTimeout, spreadEvenly(12, "n1", "n2"))
+
+		// Until a node has settled, all count alike, and n3 would get its share.
+		cluster.waitQuiet(2 * cluster.members["n1"].cfg.SettleAfter)
 		size := cluster.acquisitions()
 		for range 8 {
 			member := cluster.startNode("n3")

@@ -62,7 +62,7 @@ func newProxy(t testing.TB, target string, wrap func(net.Listener) net.Listener)
 }
 
 // Still stops the bytes of a direction, including those of new connections. Both ends see no
-// error, as if the network lost all packets.
+// error, as if the network lost all packets. Even the end of a connection has to wait.
 func (p *Proxy) Still(directions ...Direction) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -187,8 +187,35 @@ func (p *Proxy) copyChunks(d Direction, from, to net.Conn, link *proxyLink) {
 		}
 
 		if err != nil {
+			p.awaitGate(p.stallOf(d, link))
 			return
 		}
+	}
+}
+
+// stallOf returns the gate that stalls a direction of a connection, or nil.
+func (p *Proxy) stallOf(d Direction, link *proxyLink) chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.only != nil && !p.only(link.opening) {
+		return nil
+	}
+
+	return p.stalled[d]
+}
+
+// awaitGate waits until a gate opens; nil is open. It returns false if the proxy has ended.
+func (p *Proxy) awaitGate(gate chan struct{}) bool {
+	if gate == nil {
+		return true
+	}
+
+	select {
+	case <-gate:
+		return true
+	case <-p.done:
+		return false
 	}
 }
 
@@ -197,11 +224,6 @@ func (p *Proxy) passChunk(d Direction, chunk []byte, link *proxyLink) bool {
 	p.mu.Lock()
 	if d == Requests && link.opening == nil {
 		link.opening = slices.Clone(chunk[:min(len(chunk), 4<<10)])
-	}
-
-	stalled := p.stalled[d]
-	if p.only != nil && !p.only(link.opening) {
-		stalled = nil
 	}
 
 	var hold chan struct{}
@@ -223,19 +245,8 @@ func (p *Proxy) passChunk(d Direction, chunk []byte, link *proxyLink) bool {
 		}
 	}
 
-	for _, gate := range []chan struct{}{hold, stalled} {
-		if gate == nil {
-			continue
-		}
-
-		select {
-		case <-gate:
-		case <-p.done:
-			return false
-		}
-	}
-
-	return true
+	stalled := p.stallOf(d, link)
+	return p.awaitGate(hold) && p.awaitGate(stalled)
 }
 
 // NewTLSProxy starts a server that speaks TLS and passes everything on to target (host:port). It
