@@ -101,13 +101,18 @@ func TestWithoutTheFenceAZombieDoublesRows(t *testing.T) {
 	f := fleettest.New(t, fleettest.NoFence) // it compiles, which would starve the clusters of parallel tests
 	t.Parallel()
 	in, out := growing.CSV(t, f.Dir, 1, 500), filepath.Join(f.Dir, "out")
-	zombie := freezeOnlyOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "part.intent-committed@2")
+	store := fmt.Sprintf("checkpoint_store: %q", "file://"+filepath.Join(f.Dir, "records"))
+	zombie := freezeOnlyOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}", store), "part.intent-committed@2")
 
 	// Parts that end at the same records have the same names, and double nothing. So the successor
 	// ends its parts inside the zombie's batches.
-	fleettest.Apply(t, f, in.Parts("r", out, "batch_size: 37", "roll: {age: 300ms}"))
+	fleettest.Apply(t, f, in.Parts("r", out, "batch_size: 37", "roll: {age: 300ms}", store))
 	admitSuccessor(t, f, zombie)
 	fleettest.AwaitParts(t, out, 5)
+
+	// The others would tell the zombie that its lease has ended, perhaps before it has written a part.
+	f.Freeze("n1")
+	f.Freeze("n2")
 	f.Thaw(zombie)
 
 	rows := int64(in.Stop())
