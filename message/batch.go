@@ -76,7 +76,7 @@ type Batch struct {
 	framed bool
 
 	lease Lease
-	pool  *Pool
+	pool  Pool // zero if it has none
 }
 
 // Len returns the number of messages.
@@ -313,10 +313,14 @@ func (b *Batch) ChargeGrowth() {
 // Release returns the batch's memory. The batch must not be used afterwards.
 func (b *Batch) Release() {
 	b.lease.Release()
-	if b.pool != nil {
-		b.pool.recycle(b)
+	if b.pool.budget != nil {
+		b.recycle()
 	}
 }
+
+// Retire keeps the batch's memory from being reused after Release. After a failed write, a client library may
+// still read it, and must not find the messages of another route there.
+func (b *Batch) Retire() { b.pool = Pool{} }
 
 // Clear empties a batch so that its owner can fill it again. It keeps the memory and
 // its lease.

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -10,10 +11,11 @@ import (
 
 // Budget bounds the memory of all batches in this process (invariant 8). Readers
 // acquire memory before they read, and Batch.Release returns it, so a slow sink slows
-// down its readers. Safe for concurrent use.
+// down its readers. Spare buffers take the room that is left. Safe for concurrent use.
 type Budget struct {
-	size int64
-	sem  *semaphore.Weighted
+	size   int64
+	sem    *semaphore.Weighted
+	spares *spares
 
 	waitsBegun, waitsEnded atomic.Int64
 
@@ -30,13 +32,15 @@ const DefaultBudget = 128 << 20
 
 // NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget {
-	return &Budget{size: size, sem: semaphore.NewWeighted(size)}
+	return &Budget{size: size, sem: semaphore.NewWeighted(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}}}
 }
 
 // Share returns a share of the budget for one run. Close returns all memory that the
 // run still holds. Otherwise a panic, after which nobody releases the run's batches,
 // would reduce the budget forever.
-func (g *Budget) Share() *Budget { return &Budget{size: g.size, sem: g.sem, isShare: true} }
+func (g *Budget) Share() *Budget {
+	return &Budget{size: g.size, sem: g.sem, spares: g.spares, isShare: true}
+}
 
 // Close ends a share. The run's batches must not be used any more. For the budget
 // itself, Close does nothing.
@@ -48,24 +52,26 @@ func (g *Budget) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.closed = true
+	g.spares.acquired.Add(-g.held)
 	g.sem.Release(g.held)
 	g.held = 0
 }
 
-// addHeld adds n bytes to those that a share holds. It returns false after Close.
-func (g *Budget) addHeld(n int64) bool {
-	if !g.isShare {
-		return true
+// newLease returns the lease of n bytes that the semaphore has granted. ok is false after Close.
+func (g *Budget) newLease(n int64) (l Lease, ok bool) {
+	if g.isShare {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.closed {
+			g.sem.Release(n)
+			return Lease{}, false
+		}
+
+		g.held += n
 	}
 
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		return false
-	}
-
-	g.held += n
-	return true
+	g.spares.noteAcquired(n)
+	return Lease{budget: g, size: n}, true
 }
 
 func (g *Budget) releaseBytes(n int64) {
@@ -79,6 +85,7 @@ func (g *Budget) releaseBytes(n int64) {
 		g.held -= n
 	}
 
+	g.spares.acquired.Add(-n)
 	g.sem.Release(n)
 }
 
@@ -103,12 +110,12 @@ func (g *Budget) Acquire(ctx context.Context, n int64) (Lease, error) {
 		}
 	}
 
-	if !g.addHeld(n) {
-		g.sem.Release(n)
+	lease, ok := g.newLease(n)
+	if !ok {
 		return Lease{}, context.Canceled
 	}
 
-	return Lease{budget: g, size: n}, nil
+	return lease, nil
 }
 
 // Waits counts the calls of Acquire that had to wait. Each share counts its own.
@@ -120,12 +127,7 @@ func (g *Budget) TryAcquire(n int64) (l Lease, ok bool) {
 		return Lease{}, false
 	}
 
-	if !g.addHeld(n) {
-		g.sem.Release(n)
-		return Lease{}, false
-	}
-
-	return Lease{budget: g, size: n}, true
+	return g.newLease(n)
 }
 
 // TryReadAhead is TryAcquire for memory that is not needed yet. It succeeds only if a
@@ -137,16 +139,30 @@ func (g *Budget) TryReadAhead(n int64) (l Lease, ok bool) {
 	}
 
 	g.sem.Release(spare)
-	if !g.addHeld(n) {
-		g.sem.Release(n)
-		return Lease{}, false
+	return g.newLease(n)
+}
+
+// TakeOver returns the lease of a batch whose messages were copied, unless it is of another budget. The copy
+// then needn't wait for memory, and the batch's own becomes a spare when it is released.
+func (g *Budget) TakeOver(batch *Batch) Lease {
+	if batch.lease.budget != g {
+		return Lease{}
 	}
 
-	return Lease{budget: g, size: n}, true
+	return batch.lease.Split(batch.lease.size)
 }
 
 // Join adds another lease of the same budget to l.
-func (l *Lease) Join(other Lease) { l.budget, l.size = other.budget, l.size+other.size }
+func (l *Lease) Join(other Lease) {
+	l.budget, l.size = cmp.Or(other.budget, l.budget), l.size+other.size
+}
+
+// Split takes n bytes from l, or as many as it has.
+func (l *Lease) Split(n int64) Lease {
+	n = max(min(n, l.size), 0)
+	l.size -= n
+	return Lease{budget: l.budget, size: n}
+}
 
 // Bytes returns the size of the lease.
 func (l *Lease) Bytes() int64 { return l.size }
@@ -165,95 +181,3 @@ func (l *Lease) Release() {
 
 	l.budget, l.size = nil, 0
 }
-
-// Pool provides batches within a budget and reuses their memory. Each reader has its
-// own pool, so that the large arenas of one route don't end up in others. Safe for
-// concurrent use.
-type Pool struct {
-	budget *Budget
-	size   int64
-
-	mu        sync.Mutex
-	free      []*Batch
-	extraFree int
-}
-
-// maxFree bounds the batches that an idle pool keeps: one being read, one in the
-// middleware, one being written, one spare.
-const maxFree = 4
-
-// SetReadAhead makes an idle pool keep n more batches, for a reader that reads n
-// batches ahead.
-func (p *Pool) SetReadAhead(n int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.extraFree = n
-	if most := maxFree + n; len(p.free) > most {
-		clear(p.free[most:])
-		p.free = p.free[:most]
-	}
-}
-
-// NewPool returns a pool whose batches take size bytes of the budget each. An arena can
-// exceed this by one record at most.
-func NewPool(budget *Budget, size int) *Pool {
-	return &Pool{budget: budget, size: int64(size)}
-}
-
-// Get waits for memory in the budget and returns an empty batch.
-func (p *Pool) Get(ctx context.Context) (*Batch, error) {
-	lease, err := p.budget.Acquire(ctx, p.size)
-	if err != nil {
-		return nil, err
-	}
-
-	return p.newBatch(lease), nil
-}
-
-func (p *Pool) newBatch(lease Lease) *Batch {
-	p.mu.Lock()
-	var batch *Batch
-	if last := len(p.free); last > 0 {
-		batch, p.free = p.free[last-1], p.free[:last-1]
-	}
-
-	p.mu.Unlock()
-	if batch == nil {
-		batch = &Batch{Arena: make([]byte, 0, p.size)}
-	}
-
-	batch.reset()
-	batch.lease, batch.pool = lease, p
-	return batch
-}
-
-// TryGet is Get for reading ahead. It never waits, and it leaves a quarter of the
-// budget to readers that have no batch yet (invariant 8). ok is false if there is not
-// enough memory.
-func (p *Pool) TryGet() (b *Batch, ok bool) {
-	lease, ok := p.budget.TryReadAhead(p.size)
-	if !ok {
-		return nil, false
-	}
-
-	return p.newBatch(lease), true
-}
-
-func (p *Pool) recycle(b *Batch) {
-	// Don't keep an arena that a huge record has enlarged, or a small one from a middleware
-	// (Exchange): a reader would have no room in it.
-	if size := int64(cap(b.Arena)); size < p.size || size > 4*p.size {
-		return
-	}
-
-	b.reset()
-	p.mu.Lock()
-	if len(p.free) < maxFree+p.extraFree {
-		p.free = append(p.free, b)
-	}
-
-	p.mu.Unlock()
-}
-
-// NewBatch returns a batch without budget and pool, for tests and tools.
-func NewBatch() *Batch { return &Batch{} }

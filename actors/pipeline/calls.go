@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -33,9 +32,6 @@ type directCalls struct {
 	// branchStats takes the counts of branches. A call counts its own outcomes.
 	branchStats Stats
 }
-
-// idleCopies is how many batches of 4 KiB are kept for further calls.
-const idleCopies = 100
 
 // call holds the result for one caller.
 type call struct {
@@ -91,8 +87,7 @@ func (r *run) serveCalls(ctx context.Context, server connectors.CallServer, clos
 	stop := context.AfterFunc(ctx, closeWriter)
 	defer stop()
 	d := &directCalls{run: r, output: r.directOutput(), legs: map[*Leg]*refuser{}, answers: map[*Leg]bool{},
-		copies: message.NewPool(message.NewBudget(math.MaxInt64), 4<<10)}
-	d.copies.SetReadAhead(idleCopies)
+		copies: message.NewPool(copyBudget, 4<<10)}
 	d.branchStats.route = r.Stats
 	d.output.walk(func(b *Branch) {
 		if leg := b.Leg; leg != nil {

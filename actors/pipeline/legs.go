@@ -35,9 +35,12 @@ type legsCommitter struct {
 	mu sync.Mutex // guards legRun.durable
 }
 
+// copyBudget lets all runs share the spare batches for copies. It has no limit, since each leg holds copies of only
+// two or three batches (invariant 8).
+var copyBudget = message.NewBudget(math.MaxInt64)
+
 func newLegsCommitter(r *run) (*legsCommitter, error) {
-	// Each leg holds copies of only two or three batches (invariant 8).
-	c := &legsCommitter{run: r, copies: message.NewPool(message.NewBudget(math.MaxInt64), 64<<10)}
+	c := &legsCommitter{run: r, copies: message.NewPool(copyBudget, 64<<10)}
 	c.record = checkpointState{out: r.out, stored: r.Claim.Record, isVolatile: r.Unpositioned}
 	c.ledger.stats = r.Stats
 

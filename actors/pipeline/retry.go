@@ -213,14 +213,19 @@ func (r *retrier) writeOnce(ctx context.Context, batch *message.Batch, s rowRang
 }
 
 // writeRange writes a range, and passes its replies on.
-func (r *retrier) writeRange(ctx context.Context, batch *message.Batch, s rowRange) error {
+func (r *retrier) writeRange(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
 	if r.replyWriter == nil {
-		return r.writer.Write(ctx, batch, s.from, s.to)
+		err = r.writer.Write(ctx, batch, s.from, s.to)
+	} else {
+		r.replies.Clear()
+		err = r.replyWriter.WriteReply(ctx, batch, s.from, s.to, r.replies)
+		r.answer(r.replies)
 	}
 
-	r.replies.Clear()
-	err := r.replyWriter.WriteReply(ctx, batch, s.from, s.to, r.replies)
-	r.answer(r.replies)
+	if err != nil {
+		batch.Retire()
+	}
+
 	return err
 }
 

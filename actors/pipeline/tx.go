@@ -36,13 +36,12 @@ type txCommitter struct {
 	commitTimer optionalTimer
 	isDue       bool // current waits only for the commit in flight
 
-	commits     chan *openTxn     // to runBackground
-	results     chan commitResult // from runBackground, one for each commit
-	finished    chan time.Time    // from runBackground, after a result; it may be about an earlier one
+	commits     chan *openTxn  // to runBackground
+	results     chan error     // from runBackground, one for each commit
+	finished    chan time.Time // from runBackground, after a result; it may be about an earlier one
 	inFlight    bool
-	spareRows   []rowInfo // reused by the next transaction
-	uncommitted tally     // records of failed commits
-	load        *load     // nil unless all rows are committed at the end of the input
+	uncommitted tally // records of failed commits
+	load        *load // nil unless all rows are committed at the end of the input
 }
 
 // openTxn is a transaction that is being filled.
@@ -61,11 +60,11 @@ type openTxn struct {
 	memory      message.Lease // its share of the process's budget
 }
 
-// reserveMemory takes memory for the growth of the transaction from the process's
-// budget. It never waits, since a writer that holds rows could wait for itself. If it
-// returns false, the transaction has to be committed (invariant 8).
-func (g *openTxn) reserveMemory(budget *message.Budget) bool {
-	grown := int64(g.txn.Bytes()) - g.memory.Bytes()
+// reserveMemory takes memory for the growth of the transaction from the process's budget. It never waits, since a
+// writer that holds rows could wait for itself. If it returns false, the transaction has only got the memory of the
+// batch that was added, and has to be committed (invariant 8).
+func (g *openTxn) reserveMemory(budget *message.Budget, added *message.Batch) bool {
+	grown := int64(g.txn.Bytes()+rowInfoBytes*len(g.rows)) - g.memory.Bytes()
 	if g.copies != nil {
 		grown += int64(g.copies.Bytes())
 	}
@@ -75,11 +74,19 @@ func (g *openTxn) reserveMemory(budget *message.Budget) bool {
 	}
 
 	more, ok := budget.TryAcquire(grown)
-	if ok {
-		g.memory.Join(more)
+	if !ok {
+		more = budget.TakeOver(added)
 	}
 
+	g.memory.Join(more)
 	return ok
+}
+
+// discard frees the memory of the transaction.
+func (g *openTxn) discard(budget *message.Budget) {
+	defer g.memory.Release() // even if the sink panics
+	g.rows = message.Recycle(budget, g.rows)
+	g.txn.Discard()
 }
 
 // batchRows describes the rows that came in one batch. They start at from and end where the next
@@ -90,10 +97,8 @@ type batchRows struct {
 	limit     *message.Position // message.Batch.Limit
 }
 
-type commitResult struct {
-	rows []rowInfo // for reuse
-	err  error
-}
+// rowInfoBytes is the size of a rowInfo.
+const rowInfoBytes = 32
 
 type rowInfo struct {
 	ordinal, next int64
@@ -104,7 +109,7 @@ type rowInfo struct {
 
 func newTxCommitter(r *outputRun, writer connectors.TxWriter, rec checkpointState) *txCommitter {
 	committer := &txCommitter{out: r, writer: writer, record: rec, maxRows: txnRows, maxAge: txnAge,
-		commits: make(chan *openTxn), results: make(chan commitResult, 1), finished: make(chan time.Time, 1)}
+		commits: make(chan *openTxn), results: make(chan error, 1), finished: make(chan time.Time, 1)}
 	if buf := r.WritePolicy.Buffer; buf != nil {
 		committer.maxRows, committer.maxAge = r.bufferLimit(), buf.Delay
 	}
@@ -117,15 +122,21 @@ func newTxCommitter(r *outputRun, writer connectors.TxWriter, rec checkpointStat
 }
 
 func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, letters []deadLetter) error {
-	defer batch.Release()
+	release := func() {
+		if batch != nil {
+			batch.Release()
+			batch = nil
+		}
+	}
+	defer release()
+
 	if err := c.record.inherited.apply(&c.out.refuser, batch, &letters); err != nil {
 		c.out.Stats.countReturned(batchTally(batch))
 		return err
 	}
 
 	if c.current == nil {
-		c.current = &openTxn{txn: c.writer.Begin(), rows: c.spareRows[:0]}
-		c.spareRows = nil
+		c.current = &openTxn{txn: c.writer.Begin()}
 	}
 
 	open := c.current
@@ -160,6 +171,7 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 		open.copies = message.NewBatch()
 	}
 
+	open.rows = message.Grow(c.out.Claim.Budget, open.rows, batch.Len())
 	for i := range batch.Len() {
 		msg, n := batch.Msg(i), len(batch.Payload(i))
 		mark := rowInfo{ordinal: msg.Ordinal, next: msg.Next, size: int32(n), looksEncoded: wire.BeginsWithID(batch.Payload(i))}
@@ -174,17 +186,21 @@ func (c *txCommitter) takeBatch(ctx context.Context, batch *message.Batch, lette
 
 	open.tally.add(counts)
 	open.end = batch.End
+	hasMemory := open.reserveMemory(c.out.Claim.Budget, batch)
+	rowsAdded := batch.Len()
+	release() // the commit in flight may take long
+
 	switch {
 	case open.stopError != nil:
 		return c.flush(ctx)
-	case len(open.rows) >= c.maxRows || open.deadLetters.isFull() || open.txn.Bytes() >= txnBytes || !open.reserveMemory(c.out.Claim.Budget):
+	case len(open.rows) >= c.maxRows || open.deadLetters.isFull() || open.txn.Bytes() >= txnBytes || !hasMemory:
 		return c.startCommit(ctx)
 	case len(open.rows) == 0:
 		// There are no rows yet. Only the position moves, and that can wait.
 		if !c.commitTimer.isSet() {
 			c.commitTimer.set(c.out.Claim.Spec.CheckpointInterval)
 		}
-	case !c.commitTimer.isSet() || len(open.rows) == batch.Len():
+	case !c.commitTimer.isSet() || len(open.rows) == rowsAdded:
 		c.commitTimer.set(c.maxAge)
 	}
 
@@ -219,9 +235,9 @@ func (c *txCommitter) waitForCommit(ctx context.Context) error {
 	}
 
 	select {
-	case res := <-c.results:
-		c.inFlight, c.spareRows = false, res.rows
-		return res.err
+	case err := <-c.results:
+		c.inFlight = false
+		return err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -260,11 +276,10 @@ func (c *txCommitter) finish()             { close(c.commits) }
 func (c *txCommitter) runBackground(ctx context.Context) error {
 	for open := range c.commits {
 		err := func() error {
-			defer open.memory.Release() // even if the sink panics
-			defer open.txn.Discard()
+			defer open.discard(c.out.Claim.Budget)
 			return c.commit(ctx, open)
 		}()
-		c.results <- commitResult{rows: open.rows, err: err}
+		c.results <- err
 		select {
 		case c.finished <- time.Now():
 		default:
@@ -501,8 +516,7 @@ func (c *txCommitter) returnUncommitted() {
 
 	if c.current != nil {
 		c.uncommitted.add(c.current.tally)
-		c.current.txn.Discard()
-		c.current.memory.Release()
+		c.current.discard(c.out.Claim.Budget)
 	}
 
 	c.out.Stats.countReturned(c.uncommitted)

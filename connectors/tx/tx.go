@@ -99,12 +99,9 @@ func (w loadWriter) CommitLoad(ctx context.Context, swap connectors.Swap) error 
 	return w.session.CommitLoad(ctx, swap)
 }
 
-// maxFreeTxns is how many finished transactions keep their buffers. One fills while
+// maxFreeTxns is how many finished transactions keep their encoders. One fills while
 // another one commits.
 const maxFreeTxns = 2
-
-// maxFreeTxnBytes bounds a kept buffer. A transaction has about 8 MiB.
-const maxFreeTxnBytes = 32 << 20
 
 // Begin implements connectors.TxWriter.
 func (w *Writer) Begin() connectors.Txn { return w.begin() }
@@ -127,7 +124,7 @@ func (w *Writer) begin() *Txn {
 func (w *Writer) reuse(txn *Txn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.freeTxns) < maxFreeTxns && cap(txn.buf) <= maxFreeTxnBytes {
+	if len(w.freeTxns) < maxFreeTxns {
 		w.freeTxns = append(w.freeTxns, txn)
 	}
 }

@@ -28,6 +28,8 @@ type Txn struct {
 	// dropped are the dropped rows that are still in buf, in rising order. Removing each of
 	// thousands of rows at once would move all later rows every time.
 	dropped []int
+	// hasFailed means that a driver may still read buf, so no other route may get it.
+	hasFailed bool
 }
 
 var _ connectors.DeadLetterTxn = (*Txn)(nil)
@@ -35,6 +37,7 @@ var _ connectors.DeadLetterTxn = (*Txn)(nil)
 // Add implements connectors.Txn.
 func (t *Txn) Add(batch *message.Batch, i, j int) error {
 	t.compact()
+	t.grow(batch, j-i)
 	before := t.Rows()
 	var bad connectors.RowsError
 	for ; i < j; i++ {
@@ -73,6 +76,17 @@ func (t *Txn) Add(batch *message.Batch, i, j int) error {
 	}
 
 	return bad.AsError()
+}
+
+// grow makes room for some of the messages of a batch. Encoded rows have about the size of their messages.
+func (t *Txn) grow(batch *message.Batch, rows int) {
+	if t.writer == nil || rows == 0 {
+		return
+	}
+
+	budget := t.writer.claim.Budget
+	t.buf = message.Grow(budget, t.buf, batch.Bytes()/batch.Len()*rows)
+	t.ends, t.kinds = message.Grow(budget, t.ends, rows), message.Grow(budget, t.kinds, rows)
 }
 
 func (t *Txn) keepMessage(batch *message.Batch, i int) {
@@ -248,18 +262,26 @@ func (t *Txn) Commit(ctx context.Context, swap connectors.Swap) error { return t
 func (t *Txn) commit(ctx context.Context, swap *connectors.Swap) error {
 	t.compact()
 	t.writer.expireIDs(ctx)
-	return t.writer.session.Commit(ctx, t, swap)
+	err := t.writer.session.Commit(ctx, t, swap)
+	t.hasFailed = err != nil
+	return err
 }
 
 // Discard implements connectors.Txn.
 func (t *Txn) Discard() {
 	if t.letters != nil {
+		t.letters.hasFailed = t.hasFailed
 		t.letters.Discard()
 		t.letters = nil
 	}
 
-	t.dropped = t.dropped[:0]
-	t.cut(0)
+	if t.hasFailed {
+		t.buf, t.hasFailed = nil, false
+	}
+
+	budget := t.writer.claim.Budget
+	t.buf, t.ends, t.kinds = message.Recycle(budget, t.buf), message.Recycle(budget, t.ends), message.Recycle(budget, t.kinds)
+	t.ids, t.dropped, t.messages = nil, nil, nil
 	t.writer.reuse(t)
 }
 

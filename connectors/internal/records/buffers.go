@@ -1,7 +1,6 @@
 package records
 
 import (
-	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
 	"github.com/mqbridge/mqb/message"
 )
@@ -31,7 +30,7 @@ func (r *Reader) dropBuffers() {
 		r.stopReadAhead()
 		r.records.dropBuffer()
 		r.folders.spare = nil
-		r.pool, r.smallPool, r.hasBuffers = message.NewPool(r.budget, disk.BlockBytes), nil, false
+		r.hasBuffers = false
 	}
 }
 

@@ -295,7 +295,6 @@ func (r *Reader) startReadAhead() bool {
 		return false
 	}
 
-	r.pool.SetReadAhead(3 * readAheadWorkers()) // the queue, and one for each worker
 	return true
 }
 
@@ -331,7 +330,6 @@ func (r *Reader) stopReadAhead() {
 	}
 
 	r.ahead.running.stop()
-	r.pool.SetReadAhead(0)
 	r.ahead.running, r.ahead.blockEnd = nil, 0
 	r.ahead.notBefore = r.position.Offset + r.input.MinReadAhead/4
 }

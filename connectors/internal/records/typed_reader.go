@@ -184,7 +184,6 @@ func (r *TypedReader) openDecoder(ctx context.Context) (err error) {
 	}
 
 	r.pool, r.decoder.place = message.NewPool(r.claim.Budget, disk.BlockBytes), typed.Place{Offset: r.position.Offset, Record: r.position.Record}
-	r.pool.SetReadAhead(2) // the queues between the stages hold one batch each
 	if err := r.decoder.open(content, size); err != nil || r.input.IsPipe {
 		return err
 	}
