@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/pprof/profile"
+
+	"github.com/mqbridge/mqb/internal/cgroup"
 )
 
 // Quiet is how many CPUs a node may use without any work, for keepalives and the like.
@@ -53,7 +55,7 @@ func (m *Meter) Measure() Usage {
 		return Usage{}
 	}
 
-	usage := Usage{Capacity: min(float64(min(runtime.NumCPU(), runtime.GOMAXPROCS(0))), groupLimit(os.DirFS("/")))}
+	usage := Usage{Capacity: min(float64(min(runtime.NumCPU(), runtime.GOMAXPROCS(0))), cgroup.CPUs(os.DirFS("/")))}
 	if !m.measuredAt.IsZero() {
 		usage.Used = min(float64(spent-m.spent)/float64(max(now.Sub(m.measuredAt), 1)), usage.Capacity)
 	}

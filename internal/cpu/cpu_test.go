@@ -7,51 +7,8 @@ import (
 	"runtime/pprof"
 	"sync"
 	"testing"
-	"testing/fstest"
 	"time"
 )
-
-func files(pairs ...string) fstest.MapFS {
-	root := fstest.MapFS{}
-	for i := 0; i < len(pairs); i += 2 {
-		root[pairs[i]] = &fstest.MapFile{Data: []byte(pairs[i+1])}
-	}
-
-	return root
-}
-
-func TestTheLimitOfAContainerIsFound(t *testing.T) {
-	t.Parallel()
-	const self = "proc/self/cgroup"
-	for name, test := range map[string]struct {
-		root fstest.MapFS
-		want float64
-	}{
-		"no groups":   {files(), math.Inf(1)},
-		"no limit":    {files(self, "0::/\n", "sys/fs/cgroup/cpu.max", "max 100000\n"), math.Inf(1)},
-		"a container": {files(self, "0::/\n", "sys/fs/cgroup/cpu.max", "25000 100000\n"), 0.25},
-		"a parent's limit": {files(self, "0::/a.slice/b:c\n", "sys/fs/cgroup/a.slice/b:c/cpu.max", "400000 100000\n",
-			"sys/fs/cgroup/a.slice/cpu.max", "150000 100000\n"), 1.5},
-		"version 1 under the host's name": {files(self, "4:cpuset:/x\n3:cpu,cpuacct:/docker/abc\n0::/\n",
-			"sys/fs/cgroup/cpu/cpu.cfs_quota_us", "50000\n", "sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n",
-			"sys/fs/cgroup/cpu/x/cpu.cfs_quota_us", "1000\n", "sys/fs/cgroup/cpu/x/cpu.cfs_period_us", "100000\n"), 0.5},
-		"version 1 without a limit": {files(self, "1:cpu:/\n",
-			"sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n", "sys/fs/cgroup/cpu/cpu.cfs_period_us", "100000\n"), math.Inf(1)},
-	} {
-		if got := groupLimit(test.root); got != test.want {
-			t.Errorf("%s: got %v, want %v", name, got, test.want)
-		}
-	}
-}
-
-func FuzzGroupLimit(f *testing.F) {
-	f.Add("0::/a/../b\n1:cpu:x", "1 2")
-	f.Fuzz(func(t *testing.T, groups, quota string) {
-		if limit := groupLimit(files("proc/self/cgroup", groups, "sys/fs/cgroup/cpu.max", quota)); !(limit > 0) {
-			t.Fatalf("got %v", limit)
-		}
-	})
-}
 
 // burn uses the CPU until the process has spent that much time.
 func burn(duration time.Duration) {

@@ -2,10 +2,15 @@
 package heap
 
 import (
+	"io/fs"
+	"math"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+
+	"github.com/mqbridge/mqb/internal/cgroup"
 )
 
 const (
@@ -28,25 +33,42 @@ var ballast = make([]byte, spare)
 var limits struct {
 	sync.Mutex
 	lowest  int64
-	highest int64 // GOMEMLIMIT; zero before the first call of Limit
+	highest int64 // GOMEMLIMIT, or what the container allows; zero before the first call of Limit
+	// isContained means that the process is killed above highest.
+	isContained bool
 }
 
 // Limit reserves memory for messages, and limits that of the process.
 //
 // Keys of middlewares and open partitions aren't messages, and may need more. Near a fixed limit, the
 // collector would then run all the time without freeing anything. So the limit rises with the live
-// data, up to GOMEMLIMIT if that is set, and falls with it.
+// data, and falls with it. It rises up to GOMEMLIMIT if that is set, else up to what the container allows.
 func Limit(messages int64) {
 	limits.Lock()
 	defer limits.Unlock()
 
 	if limits.highest == 0 {
-		limits.highest = max(debug.SetMemoryLimit(-1), 1)
+		limits.highest, limits.isContained = findHighest(debug.SetMemoryLimit(-1), os.DirFS("/"))
 		adjustAfterCollection()
 	}
 
 	limits.lowest = messages + headroom
+	if limits.isContained {
+		limits.lowest = min(limits.lowest, limits.highest)
+	}
+
 	debug.SetMemoryLimit(limits.lowest + int64(len(ballast)))
+}
+
+// findHighest returns the user's limit, or else nine tenths of the container's. The rest is for the program's code
+// and for the kernel.
+func findHighest(given int64, root fs.FS) (highest int64, isContained bool) {
+	container, ok := cgroup.Memory(root)
+	if !ok || given != math.MaxInt64 || os.Getenv("GOMEMLIMIT") == "off" {
+		return max(given, 1), false
+	}
+
+	return container - container/10, true
 }
 
 // adjustAfterCollection sets the limit after each collection from now on.

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"testing/fstest"
 )
 
 // collectUntil collects garbage until the limit is right. A cleanup sets it, which may come late.
@@ -44,4 +45,23 @@ func TestTheLimitFollowsTheLiveKeys(t *testing.T) {
 
 	runtime.KeepAlive(keys)
 	collectUntil(t, "the first one again", func(limit int64) bool { return limit == lowest })
+}
+
+func TestAContainerLimitsTheHeapUnlessTheUserDoes(t *testing.T) {
+	container := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("1000\n")}}
+	for _, c := range []struct {
+		variable    string
+		root        fstest.MapFS
+		given, want int64
+	}{
+		{"", container, math.MaxInt64, 900},
+		{"5000", container, 5000, 5000},
+		{"off", container, math.MaxInt64, math.MaxInt64},
+		{"", fstest.MapFS{}, math.MaxInt64, math.MaxInt64},
+	} {
+		t.Setenv("GOMEMLIMIT", c.variable)
+		if got, isContained := findHighest(c.given, c.root); got != c.want || isContained != (c.want == 900) {
+			t.Errorf("GOMEMLIMIT=%s: got %d, %v; want %d", c.variable, got, isContained, c.want)
+		}
+	}
 }
