@@ -27,6 +27,7 @@ var validModels = []check{
 	{"restored", ""},
 	{"restored", "NO_NAMES OLD_BACKUP"},
 	{"kafka", ""},
+	{"kafka_shared", ""},
 }
 
 // brokenModels are the controls, which must violate an assertion.
@@ -50,6 +51,15 @@ var brokenModels = []check{
 	{"kafka", "NO_SESSION"},
 	{"kafka", "NO_LOCK"},
 	{"kafka", "LATE"},
+	{"kafka_shared", "OTHER_PRODUCER"},
+	{"kafka_shared", "REUSE"},
+	{"kafka_shared", "NO_CLEAR"},
+	{"kafka_shared", "CLEAR_ANY"},
+	{"kafka_shared", "CLEAR_UNFENCED"},
+	{"kafka_shared", "CLEAR_EARLY"},
+	{"kafka_shared", "SAME_VERSION"},
+	{"kafka_shared", "REPEAT"},
+	{"kafka_shared", "CANCEL_ENDS"},
 }
 
 const models = "../../docs/design/spec"
