@@ -315,15 +315,21 @@ func closeLegs(legs []*openLeg) {
 // claimAndRun claims the records, opens the connectors and runs the pipeline. opening ends
 // with ctx or, before the pipeline starts, when a drain begins.
 func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, out *outcome) error {
+	endTurn, err := a.node.startTurn(opening, a.route.Name)
+	if err != nil {
+		return err
+	}
+
+	defer endTurn()
 	started := time.Now()
-	c := &claimedRun{}
+	c := &claimedRun{endTurn: endTurn}
 	defer c.close()
 	if err := a.claimGeneration(opening, c, gate); err != nil {
 		return err
 	}
 
 	a.hasClaimed = true
-	err := a.openAndRun(ctx, opening, c, started, out)
+	err = a.openAndRun(ctx, opening, c, started, out)
 	a.reportBlocker(ctx, c.rt, err)
 
 	return c.describeError(err)
@@ -359,6 +365,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	c.legs = nil // the pipeline closes the writers
+	c.endTurn()
 	a.pipelineStarted.Store(true)
 	a.view.setState(lease.StateRunning)
 	a.log.Info("running", "position", a.view.status().Position, "took", time.Since(started).Round(time.Millisecond))

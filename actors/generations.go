@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/sharing"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -25,6 +27,10 @@ type claimedRun struct {
 	until      message.Position
 	// releaseStore releases the runtime whose store has the record, if that isn't rt.
 	releaseStore func()
+	// endTurn lets the next partition of the route start.
+	endTurn func()
+	// shared has the sessions that the run shares with others, by the key of the record that may name them.
+	shared map[string]sharing.Session
 }
 
 // closeOutputs releases everything but the claim.
@@ -38,6 +44,9 @@ func (c *claimedRun) closeOutputs() {
 }
 
 func (c *claimedRun) close() {
+	closeLegs(c.legs)
+	c.legs = nil
+	c.leaveSessions()
 	c.closeOutputs()
 	if c.releaseStore != nil {
 		c.releaseStore()
@@ -46,6 +55,34 @@ func (c *claimedRun) close() {
 	if c.claim.Budget != nil {
 		c.claim.Budget.Close()
 	}
+}
+
+// leaveTimeout bounds the last write of a run. A hand-off waits for it.
+const leaveTimeout = 5 * time.Second
+
+// noteSessions is called after the claims, also if they have failed: a claim may have succeeded without a reply.
+func (c *claimedRun) noteSessions() {
+	c.shared = map[string]sharing.Session{}
+	for _, leg := range c.legs {
+		key := leg.claim.Key
+		if c.rt.output == nil {
+			key = c.claim.Key
+		}
+
+		if session, ok := leg.prepared.(sharing.Session); ok && key != "" {
+			c.shared[key] = session
+		}
+	}
+}
+
+func (c *claimedRun) leaveSessions() {
+	for key, session := range c.shared {
+		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+		session.Leave(ctx, key, c.claim.Run)
+		cancel()
+	}
+
+	c.shared = nil
 }
 
 // describeError says why an older generation runs. err may be nil.
@@ -75,7 +112,7 @@ func (a *attempt) claimGeneration(ctx context.Context, c *claimedRun, gate func(
 	err := a.claimFor(ctx, c, a.route.Generation, a.route.Spec, gate)
 	if behind, ok := errors.AsType[*behindError](err); ok && a.route.Older[behind.generation] != nil {
 		c.close()
-		*c = claimedRun{until: behind.until}
+		*c = claimedRun{until: behind.until, endTurn: c.endTurn}
 		a.log.Info("the previous version of the route runs until all its outputs have caught up", "generation", behind.generation)
 		err = a.claimFor(ctx, c, behind.generation, a.route.Older[behind.generation], gate)
 	}
@@ -129,6 +166,7 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 	c.claim.Rounded = c.rt.newRoundingReport(&a.view.rounded, c.claim.Log)
 	removals.Derived = &a.view.removals
 	c.claim.Generation, c.claim.Removals = generation, removals
+	defer c.noteSessions()
 	return cause.At(c.rt.storeSide(), a.claimRecords(ctx, c.rt, c.legs, &c.claim))
 }
 

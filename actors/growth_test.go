@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/mqbridge/mqb/lease"
 )
@@ -86,6 +87,36 @@ func TestOnlyPartitionsWithAChangeAreWoken(t *testing.T) {
 			if got := woken.Swap(0); got != step.woken {
 				t.Errorf("%s woke %d partitions, want %d", step.what, got, step.woken)
 			}
+		}
+	})
+}
+
+func TestStartsWaitInAQueueOfTheirRouteAndNotForOneThatHangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		node, began := setup(t, Timing{}).node, time.Now()
+		var ends []func()
+		start := func(route string, after time.Duration) {
+			end, err := node.startTurn(t.Context(), route)
+			if waited := time.Since(began); err != nil || waited != after {
+				t.Fatalf("route %s waited %v, want %v: %v", route, waited, after, err)
+			}
+
+			ends = append(ends, end)
+		}
+
+		for range maxStarting {
+			start("hanging", 0)
+		}
+
+		start("other", 0)
+		start("hanging", slowStart)
+		for _, end := range ends {
+			end()
+		}
+
+		if len(node.starts) > 0 {
+			t.Errorf("%d queues are left", len(node.starts))
 		}
 	})
 }

@@ -114,6 +114,7 @@ type Node struct {
 	unsavedRefusals chan unsavedRefusal
 	acquiring       chan struct{} // has a token for each acquire in progress
 	acquires        atomic.Int64  // in progress or waiting
+	queuedStarts    atomic.Int64
 
 	mu             sync.Mutex
 	routes         map[string]Route
@@ -121,6 +122,7 @@ type Node struct {
 	stopped        bool
 	views          map[partitionKey]*partitionView
 	activeAttempts map[partitionKey]chan struct{} // closed when the attempt has ended
+	starts         map[string]*startQueue         // by route
 	changed        wait.Signal
 }
 
@@ -135,7 +137,7 @@ func New(cfg Config) (*Node, error) {
 	}
 
 	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg), unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
-		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}}
+		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}, starts: map[string]*startQueue{}}
 	node.acquiring = make(chan struct{}, maxAcquiring)
 	node.ctx, node.cancel = context.WithCancel(context.Background())
 	a := &nodeActor{node: node, children: map[string]*routeChild{}}

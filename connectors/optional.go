@@ -53,6 +53,7 @@ import (
 //	Completer                  Writer        makes committed records visible later
 //	TxSink                     Sink          stores the positions itself (RepeatByTransaction)
 //	TxWriter                   Writer        commits rows with their position (RepeatByTransaction)
+//	sharing.Session*           Prepared      shares its session with other runs
 //	LoadWriter                 Writer        commits once, at the end of the input (Load)
 //	PartWriter                 Writer        names immutable parts by position (RepeatByName)
 //	PartSetWriter              Writer        makes several parts at once

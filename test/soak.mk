@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -153,6 +153,10 @@ soak-packaging:
 # Three nodes go from the last release to this one and back, under load. It needs the git history.
 soak-upgrade:
 	$(SOAK_TEST) -run Upgrade ./test/system/e2e
+
+# 300 Kafka partitions on three nodes and three brokers, with kills, freezes, an upgrade and the way back.
+soak-partitions:
+	$(SOAK_TEST) -v -run TestManyKafkaPartitions ./test/system/e2e
 
 # PostgreSQL 18, MySQL 8.4, MariaDB and MongoDB as sources that are restarted, restored or replaced by a replica.
 soak-restores:

@@ -13,5 +13,6 @@ func (s *Store) Body(ctx context.Context, key string) ([]byte, error) {
 
 // PretendEnded makes the store believe that it has ended the session that writes a record.
 func (s *Store) PretendEnded(key string) {
-	s.ended.Store(s.logs[PartitionOf(key)].writerOf(key), true)
+	view, _ := s.logs[PartitionOf(key)].look(context.Background(), logQuery{key: key})
+	s.ended.Store(view[key].writer, true)
 }

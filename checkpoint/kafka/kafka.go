@@ -3,7 +3,7 @@
 //
 // Kafka has no conditional write. Instead, each Swap takes the transactional id of its record, which
 // makes the transactions of all earlier Swaps fail. Then it reads the record, compares the version,
-// and writes. A run has a transactional id of its own, the session in its record. A Swap that replaces
+// and writes. A run writes through the transactional id that its record names, its session. A Swap that replaces
 // the record of another run takes that id first. docs/design/spec/kafka.pml is a model of these rules.
 package kafka
 
@@ -27,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/combine"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -45,6 +46,8 @@ const (
 	swapTimeout = 10 * time.Second
 	// swapTries bounds how often a Swap repeats after another one took its id.
 	swapTries = 16
+	// maxSwaps is how many Swaps run at once, since each opens connections. The others wait, without a time limit.
+	maxSwaps = 8
 )
 
 // Store implements checkpoint.Store and checkpoint.SessionEnder.
@@ -53,7 +56,13 @@ type Store struct {
 	client   *kgo.Client
 	identity string
 
-	logs [partitions]partitionLog
+	logs  [partitions]partitionLog
+	reads combine.Group[int32, logQuery, logView]
+	swaps *wait.Queue
+
+	endings combine.Group[string, struct{}, struct{}]
+	// endedSessions has the sessions that EndSession ended. No id is used again, so the claims of all its runs end it once.
+	endedSessions sync.Map
 	// ended has the producer ids of sessions that EndSession ended.
 	ended sync.Map
 }
@@ -71,12 +80,12 @@ func Open(ctx context.Context, config Config) (*Store, error) { return OpenFor(c
 // have the wildcard *.
 func OpenFor(ctx context.Context, config Config, outputTopic string) (*Store, error) {
 	config = config.WithCredentialCache() // each Swap makes a client
-	client, err := dial.Client(config)
+	client, err := dial.Client(config, dial.FetchByName())
 	if err != nil {
 		return nil, err
 	}
 
-	s := &Store{config: config, client: client}
+	s := &Store{config: config, client: client, swaps: wait.NewQueue(maxSwaps, callTimeout)}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := s.prepareTopic(ctx, outputTopic); err != nil {
@@ -117,7 +126,11 @@ func Message(key string, expected uint64, rec checkpoint.Record) (*kgo.Record, e
 	return &kgo.Record{Topic: Topic, Partition: PartitionOf(key), Key: []byte(key), Value: body}, nil
 }
 
-// NewSession returns the transactional id of a new run.
+// Backoff is for transactional clients. It begins with short pauses: brokers refuse records while they complete the
+// previous transaction, which takes milliseconds.
+func Backoff(tries int) time.Duration { return min(2*time.Millisecond<<min(tries, 10), time.Second) }
+
+// NewSession returns a new transactional id for runs.
 func NewSession() string { return idPrefix + "run-" + uuid.NewString() }
 
 // Load implements checkpoint.Store.
@@ -166,6 +179,12 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 		return err
 	}
 
+	endTurn, err := s.swaps.Turn(ctx)
+	if err != nil {
+		return fmt.Errorf("swap %s: %w", key, err)
+	}
+	defer endTurn()
+
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for pause := range swapTries {
@@ -194,7 +213,8 @@ func (s *Store) trySwap(ctx context.Context, key string, expected uint64, rec ch
 		return err // without disturbing others
 	}
 
-	writer, err := dial.Client(s.config, kgo.TransactionalID(swapID(key)), kgo.TransactionTimeout(swapTimeout), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	writer, err := dial.Client(s.config, kgo.TransactionalID(swapID(key)), kgo.TransactionTimeout(swapTimeout),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RetryBackoffFn(Backoff), kgo.ProducerLinger(0))
 	if err != nil {
 		return err
 	}
@@ -259,7 +279,7 @@ func swapID(key string) string {
 
 // takenError marks an error that means that somebody else uses the transactional id.
 func takenError(err error) error {
-	if isFenced(err) {
+	if IsFenced(err) {
 		return fmt.Errorf("%w: %w", errTaken, err)
 	}
 
@@ -271,8 +291,8 @@ var fencingCodes = []error{
 	kerr.UnknownServerError, // Kafka 4.2, if the id is taken while the transaction ends
 }
 
-// isFenced reports whether an error means that a transactional id was taken.
-func isFenced(err error) bool {
+// IsFenced reports whether an error means that a transactional id was taken.
+func IsFenced(err error) bool {
 	return slices.ContainsFunc(fencingCodes, func(code error) bool { return errors.Is(err, code) })
 }
 
@@ -283,6 +303,17 @@ func (s *Store) EndSession(ctx context.Context, session string) error {
 		return fmt.Errorf("%q is not a transactional id of mqb", session)
 	}
 
+	_, err := s.endings.Do(ctx, session, struct{}{}, func(ctx context.Context, _ []struct{}) (struct{}, error) {
+		if _, isEnded := s.endedSessions.Load(session); isEnded {
+			return struct{}{}, nil
+		}
+
+		return struct{}{}, s.takeID(ctx, session)
+	})
+	return err
+}
+
+func (s *Store) takeID(ctx context.Context, session string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	request := kmsg.NewPtrInitProducerIDRequest()
@@ -298,6 +329,7 @@ func (s *Store) EndSession(ctx context.Context, session string) error {
 		if !errors.Is(err, kerr.ConcurrentTransactions) {
 			if err == nil {
 				s.ended.Store(response.ProducerID, true)
+				s.endedSessions.Store(session, true)
 			}
 
 			return err

@@ -1,22 +1,22 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
+	"iter"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // markerWait is how long Load and List wait for the end of a transaction. Its marker usually comes
@@ -41,70 +41,145 @@ type partitionLog struct {
 	store  *Store
 	number int32
 
-	mu        sync.Mutex
+	// Only one round of the store's reads at a time uses these.
 	next      int64 // offset of the next message
 	committed map[string][]byte
 	// open has the records in transactions without a marker, by producer id.
 	open map[int64]map[string][]byte
 }
 
+// logQuery asks for one record, or for all with a prefix.
+type logQuery struct {
+	key      string
+	isPrefix bool
+}
+
+// logView has the records that the queries of one round asked for.
+type logView map[string]recordState
+
+type recordState struct {
+	body   []byte // as committed; nil if there is none
+	isOpen bool   // a transaction without a marker has the record
+	writer int64  // the producer id of that transaction
+}
+
+// look reads to the end of the partition. Concurrent calls share their requests.
+func (l *partitionLog) look(ctx context.Context, query logQuery) (logView, error) {
+	return l.store.reads.Do(ctx, l.number, query, func(ctx context.Context, queries []logQuery) (logView, error) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+
+		err := l.readNew(ctx)
+		if errors.Is(err, errCompacted) {
+			l.rewind()
+			err = l.readNew(ctx)
+		}
+
+		return l.view(queries), err
+	})
+}
+
+func (l *partitionLog) view(queries []logQuery) logView {
+	view := logView{}
+	for _, query := range queries {
+		for key, body := range matching(l.committed, query) {
+			state := view[key]
+			state.body = body
+			view[key] = state
+		}
+
+		for writer, records := range l.open {
+			for key := range matching(records, query) {
+				view[key] = recordState{body: view[key].body, isOpen: true, writer: writer}
+			}
+		}
+	}
+
+	return view
+}
+
+func matching(records map[string][]byte, query logQuery) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		if !query.isPrefix {
+			if body, ok := records[query.key]; ok {
+				yield(query.key, body)
+			}
+
+			return
+		}
+
+		for key, body := range records {
+			if strings.HasPrefix(key, query.key) && !yield(key, body) {
+				return
+			}
+		}
+	}
+}
+
+// awaitMarker looks at a record until no transaction has it, or until a time. Brokers confirm a commit before they
+// write its marker.
+func (l *partitionLog) awaitMarker(ctx context.Context, key string, due time.Time) (recordState, error) {
+	for tries := 0; ; tries++ {
+		view, err := l.look(ctx, logQuery{key: key})
+		if err != nil || !view[key].isOpen || time.Now().After(due) {
+			return view[key], err
+		}
+
+		if err := wait.Sleep(ctx, min(Backoff(tries), markerWait/10)); err != nil {
+			return recordState{}, err
+		}
+	}
+}
+
 // load returns the stored bytes of a record, nil if there is none.
 func (l *partitionLog) load(ctx context.Context, key string) ([]byte, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := l.update(ctx, key); err != nil {
-		return nil, err
-	}
-
-	if _, ended := l.store.ended.Load(l.writerOf(key)); ended {
+	state, err := l.awaitMarker(ctx, key, time.Now().Add(markerWait))
+	if err == nil && l.hasEnded(state) {
 		// Its marker was written before EndSession returned, so it must be there now.
-		if err := l.update(ctx, key); err != nil {
-			return nil, err
-		}
-
-		if _, ended := l.store.ended.Load(l.writerOf(key)); ended {
-			return nil, fmt.Errorf("partition %d of %s: %w", l.number, Topic, errEndLost)
+		if state, err = l.awaitMarker(ctx, key, time.Now().Add(markerWait)); err == nil && l.hasEnded(state) {
+			err = fmt.Errorf("partition %d of %s: %w", l.number, Topic, errEndLost)
 		}
 	}
 
-	body := l.committed[key]
-	if !l.isOpen(key) {
-		return body, nil
+	if err != nil || !state.isOpen {
+		return state.body, err
 	}
 
 	locked := &checkpoint.LockedError{Key: key}
-	if body != nil {
-		locked.Committed, _ = checkpoint.Decode(body)
+	if state.body != nil {
+		locked.Committed, _ = checkpoint.Decode(state.body)
 	}
 
 	return nil, locked
 }
 
-// list returns the committed records. Brokers confirm a commit before they write its marker, so it waits for
-// open transactions. It begins no wait after markersDue, or each frozen writer would cost markerWait.
+// hasEnded reports whether a record is in a transaction of a session that this store has ended.
+func (l *partitionLog) hasEnded(state recordState) bool {
+	_, isEnded := l.store.ended.Load(state.writer)
+	return state.isOpen && isEnded
+}
+
+// list returns the committed records. It waits for open transactions until markersDue, and not for each as long as
+// load, since a frozen writer may have many.
 func (l *partitionLog) list(ctx context.Context, prefix string, markersDue time.Time) (entries []checkpoint.Entry, err error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := l.update(ctx, ""); err != nil {
+	view, err := l.look(ctx, logQuery{key: prefix, isPrefix: true})
+	if err != nil {
 		return nil, err
 	}
 
-	var openKeys []string
-	for _, records := range l.open {
-		openKeys = slices.AppendSeq(openKeys, maps.Keys(records))
-	}
+	for key, state := range view {
+		if !strings.HasPrefix(key, prefix) {
+			continue
+		}
 
-	for _, key := range openKeys {
-		if strings.HasPrefix(key, prefix) && l.isOpen(key) && time.Now().Before(markersDue) {
-			if err := l.update(ctx, key); err != nil {
+		if state.isOpen && time.Now().Before(markersDue) {
+			if state, err = l.awaitMarker(ctx, key, markersDue); err != nil {
 				return nil, err
 			}
 		}
-	}
 
-	for key, body := range l.committed {
-		if strings.HasPrefix(key, prefix) {
-			record, err := checkpoint.Decode(body)
+		if state.body != nil {
+			record, err := checkpoint.Decode(state.body)
 			entries = append(entries, checkpoint.Entry{Key: key, Record: record, Err: err})
 		}
 	}
@@ -116,41 +191,13 @@ func sortEntries(entries []checkpoint.Entry) {
 	slices.SortFunc(entries, func(a, b checkpoint.Entry) int { return strings.Compare(a.Key, b.Key) })
 }
 
-func (l *partitionLog) isOpen(key string) bool { return l.writerOf(key) != noWriter }
-
-// noWriter stands for a record without an open transaction.
-const noWriter = int64(-1)
-
-// writerOf returns the producer id whose open transaction has a key.
-func (l *partitionLog) writerOf(key string) int64 {
-	for id, records := range l.open {
-		if _, ok := records[key]; ok {
-			return id
-		}
-	}
-
-	return noWriter
-}
-
-// update reads to the end of the partition. If a transaction with the key is open, it also waits
-// for its end, at most for markerWait.
-func (l *partitionLog) update(ctx context.Context, key string) error {
-	err := l.readNew(ctx, key)
-	if errors.Is(err, errCompacted) {
-		l.rewind()
-		return l.readNew(ctx, key)
-	}
-
-	return err
-}
-
 func (l *partitionLog) rewind() {
 	l.next, l.committed, l.open = 0, map[string][]byte{}, map[int64]map[string][]byte{}
 }
 
-// readNew is update, except that it returns errCompacted if it can't continue the previous call.
-func (l *partitionLog) readNew(ctx context.Context, key string) error {
-	end, err := l.endOffset(ctx)
+// readNew reads to the end of the partition. It returns errCompacted if it can't continue the previous call.
+func (l *partitionLog) readNew(ctx context.Context) error {
+	end, leader, err := l.listOffset(ctx, logEnd)
 	if err != nil {
 		return err
 	}
@@ -160,67 +207,87 @@ func (l *partitionLog) readNew(ctx context.Context, key string) error {
 		l.rewind()
 	}
 
-	if l.next >= end && !l.isOpen(key) {
-		return nil
-	}
-
-	client, err := dial.Client(l.store.config,
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{Topic: {l.number: kgo.NewOffset().At(l.next)}}),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadUncommitted()),
-		kgo.KeepControlRecords(),
-		kgo.FetchMaxWait(100*time.Millisecond),
-	)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-
-	resumed := l.next > 0
-	for l.next < end {
-		if err := l.poll(ctx, client, resumed); err != nil {
-			return fmt.Errorf("read partition %d at offset %d of %d: %w", l.number, l.next, end, err)
-		}
-	}
-
-	waiting, cancel := context.WithTimeout(ctx, markerWait)
-	defer cancel()
-	for l.isOpen(key) {
-		if err := l.poll(waiting, client, resumed); err != nil {
-			if waiting.Err() != nil && ctx.Err() == nil {
-				return nil // the caller sees that it is still open
+	for resumed, failures := l.next > 0, 0; l.next < end; {
+		before := l.next
+		err := l.fetch(ctx, leader, resumed)
+		switch {
+		case errors.Is(err, kerr.OffsetOutOfRange) && resumed:
+			return errCompacted
+		case errors.Is(err, kerr.OffsetOutOfRange):
+			l.next, leader, err = l.listOffset(ctx, logStart)
+		case kerr.IsRetriable(err), err == nil && l.next == before: // the leader may have changed
+			if err = wait.Sleep(ctx, Backoff(failures)); err == nil {
+				_, leader, err = l.listOffset(ctx, logEnd)
 			}
 
-			return err
+			failures++
+		}
+
+		if err != nil {
+			return fmt.Errorf("read partition %d at offset %d of %d: %w", l.number, l.next, end, err)
 		}
 	}
 
 	return nil
 }
 
-func (l *partitionLog) endOffset(ctx context.Context) (int64, error) {
-	offsets, err := kadm.NewClient(l.store.client).ListEndOffsets(ctx, Topic)
-	if err != nil {
-		return 0, err
+// Times with a special meaning for listOffset.
+const (
+	logEnd   = -1
+	logStart = -2
+)
+
+// listOffset also returns the leader that has answered. Unlike a fetch, it never gets an end from a new leader that is
+// lower than that of the old one.
+func (l *partitionLog) listOffset(ctx context.Context, which int64) (offset int64, leader int32, err error) {
+	partition := kmsg.NewListOffsetsRequestTopicPartition()
+	partition.Partition, partition.Timestamp = l.number, which
+	topic := kmsg.NewListOffsetsRequestTopic()
+	topic.Topic, topic.Partitions = Topic, append(topic.Partitions, partition)
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.Topics = append(request.Topics, topic)
+
+	for _, shard := range l.store.client.RequestSharded(ctx, request) {
+		if shard.Err != nil {
+			return 0, 0, shard.Err
+		}
+
+		if response, ok := shard.Resp.(*kmsg.ListOffsetsResponse); ok && len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1 {
+			found := response.Topics[0].Partitions[0]
+			return found.Offset, shard.Meta.NodeID, kerr.ErrorForCode(found.ErrorCode)
+		}
 	}
 
-	offset, ok := offsets.Lookup(Topic, l.number)
-	if !ok {
-		return 0, kerr.UnknownTopicOrPartition
-	}
-
-	return offset.Offset, offset.Err
+	return 0, 0, kerr.UnknownTopicOrPartition
 }
 
-func (l *partitionLog) poll(ctx context.Context, client *kgo.Client, resumed bool) error {
-	fetches := client.PollFetches(ctx)
-	var err error
-	fetches.EachError(func(_ string, _ int32, e error) { err = errors.Join(err, e) })
+// fetchBytes bounds a fetch. All partitions of the topic may be read at once.
+const fetchBytes = 256 << 10
+
+var decompressor = kgo.DefaultDecompressor()
+
+// fetch reads the next messages, without waiting for new ones.
+func (l *partitionLog) fetch(ctx context.Context, leader int32, resumed bool) error {
+	partition := kmsg.NewFetchRequestTopicPartition()
+	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = l.number, l.next, fetchBytes
+	topic := kmsg.NewFetchRequestTopic()
+	topic.Topic, topic.Partitions = Topic, append(topic.Partitions, partition)
+	request := kmsg.NewPtrFetchRequest()
+	request.MaxBytes, request.Topics = fetchBytes, append(request.Topics, topic)
+
+	answer, err := l.store.client.Broker(int(leader)).RetriableRequest(ctx, request)
 	if err != nil {
 		return err
 	}
 
-	for record := range fetches.RecordsAll() {
+	response, ok := answer.(*kmsg.FetchResponse)
+	if !ok || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		return nil // a broker that throttles us sends nothing
+	}
+
+	options := kgo.ProcessFetchPartitionOpts{Topic: Topic, Partition: l.number, Offset: l.next, IsolationLevel: kgo.ReadUncommitted(), KeepControlRecords: true}
+	fetched, next := kgo.ProcessFetchPartition(options, &response.Topics[0].Partitions[0], decompressor, nil)
+	for _, record := range fetched.Records {
 		if resumed && record.Offset != l.next {
 			return errCompacted
 		}
@@ -228,6 +295,15 @@ func (l *partitionLog) poll(ctx context.Context, client *kgo.Client, resumed boo
 		l.apply(record)
 	}
 
+	if fetched.Err != nil {
+		return fetched.Err
+	}
+
+	if resumed && next != l.next {
+		return errCompacted
+	}
+
+	l.next = next
 	return nil
 }
 
@@ -248,9 +324,9 @@ func (l *partitionLog) apply(r *kgo.Record) {
 			l.open[r.ProducerID] = map[string][]byte{}
 		}
 
-		l.open[r.ProducerID][string(r.Key)] = r.Value
+		l.open[r.ProducerID][string(r.Key)] = bytes.Clone(r.Value) // or it would keep the whole response
 	default:
-		l.commit(string(r.Key), r.Value)
+		l.commit(string(r.Key), bytes.Clone(r.Value))
 	}
 }
 

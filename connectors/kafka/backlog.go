@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -25,104 +27,145 @@ const timestampAge = 10 * time.Second
 type observation struct {
 	end int64 // of the log
 	at  time.Time
-	// since is the timestamp of the record at offset, read at readAt.
+	// waitingSince is zero if no record waits, or if its time is unknown.
+	waitingSince time.Time
+	// offset is that of the last record whose timestamp was read, at readAt.
 	offset int64
-	since  time.Time
 	readAt time.Time
 }
 
-// Backlogs implements connectors.Backlogger. It sends two requests for the whole topic, and one for
-// the timestamp of each partition that does not keep up.
+// maxTimestampReads bounds the timestamps that one measurement reads. Thousands of partitions that are behind take turns.
+const maxTimestampReads = 16
+
+// Backlogs implements connectors.Backlogger. It sends a few requests for all partitions, and one for
+// the timestamp of some that do not keep up.
 func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]connectors.Backlog, error) {
-	ctx, cancel := s.withQueryTimeout(ctx)
-	defer cancel()
-	adm, topic, err := s.describeTopic(ctx)
+	topic, err := s.describeTopic(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	ends, err := adm.ListEndOffsets(ctx, s.config.Topic)
+	starts, err := s.backlogStarts(ctx, topic.id, from)
+	if err != nil {
+		return nil, err
+	}
+
+	ends, err := s.listOffsets(ctx, logEnd, slices.Collect(maps.Keys(starts))...)
 	if err != nil {
 		return nil, s.wrapError("list offsets", err)
 	}
 
-	if s.observed == nil {
-		s.observed = map[int32]observation{}
-	}
-
+	s.observe(ctx, topic, starts, ends)
 	out := make([]connectors.Backlog, len(from))
 	for i, c := range from {
 		out[i].Count = -1
-		number, err := strconv.ParseInt(c.Partition.Attributes[attrPartition], 10, 32)
-		if err != nil {
-			continue
+		partition := partitionNumber(c.Partition)
+		start, isKnown := starts[partition]
+		if at, err := decodePosition(c.Position); err == nil { // a partition may be listed with several positions
+			start, isKnown = at.offset, at.topic == topic.id
 		}
 
-		partition := int32(number)
-		end, ok := ends.Lookup(s.config.Topic, partition)
-		if !ok || end.Err != nil {
-			continue
-		}
-
-		at, ok, err := s.startOf(ctx, adm, topic.id, partition, c)
-		if err != nil {
-			return nil, err
-		}
-
-		if ok {
-			out[i].Count = max(0, end.Offset-at)
-			out[i].Since = s.waitingSince(ctx, topic, partition, at, end.Offset)
+		if isKnown && ends.of(partition).err == nil {
+			out[i].Count, out[i].Since = max(0, ends[partition].offset-start), s.observed[partition].waitingSince
 		}
 	}
 
 	return out, nil
 }
 
-// startOf returns the offset from which the backlog counts. ok is false if it is
-// unknown.
-func (s *source) startOf(ctx context.Context, adm *kadm.Client, topic kadm.TopicID, partition int32, c connectors.Committed) (offset int64, ok bool, err error) {
-	if !c.Position.IsZero() {
-		p, err := decodePosition(c.Position)
-		return p.offset, err == nil && p.topic == topic, nil
+// partitionNumber returns -1 if the partition has none.
+func partitionNumber(p connectors.Partition) int32 {
+	number, err := strconv.ParseInt(p.Attributes[attrPartition], 10, 32)
+	if err != nil {
+		return -1
 	}
 
-	if s.config.GroupID != "" {
-		if offset, _, ok, err = s.committedOffset(ctx, adm, partition); ok || err != nil {
-			return offset, ok, err
+	return int32(number)
+}
+
+// backlogStarts returns the offsets from which the backlogs count, as far as they are known.
+func (s *source) backlogStarts(ctx context.Context, topic kadm.TopicID, from []connectors.Committed) (map[int32]int64, error) {
+	starts := make(map[int32]int64, len(from))
+	var unread []int32
+	for _, c := range from {
+		switch partition := partitionNumber(c.Partition); {
+		case partition < 0:
+		case c.Position.IsZero():
+			unread = append(unread, partition)
+		default:
+			if at, err := decodePosition(c.Position); err == nil && at.topic == topic {
+				starts[partition] = at.offset
+			}
 		}
 	}
 
-	if first := s.settings.first; first == "latest" || first == "" && s.config.GroupID == "" {
-		return 0, false, nil // the first run decides where it starts
+	add := func(found offsetResults) {
+		unread = slices.DeleteFunc(unread, func(partition int32) bool {
+			result := found.of(partition)
+			if result.err == nil && result.offset >= 0 {
+				starts[partition] = result.offset
+			}
+
+			return result.err != nil || result.offset >= 0
+		})
 	}
 
-	log, err := s.logBounds(ctx, adm, partition)
-	return log.start, err == nil, err
+	if s.config.GroupID != "" && len(unread) > 0 {
+		committed, err := s.committedOffsets(ctx, unread...)
+		if err != nil {
+			return nil, err
+		}
+
+		add(committed)
+	}
+
+	if first := s.settings.first; len(unread) == 0 || first == "latest" || first == "" && s.config.GroupID == "" {
+		return starts, nil // the first run decides where it starts
+	}
+
+	earliest, err := s.listOffsets(ctx, logStart, unread...)
+	if err != nil {
+		return nil, s.wrapError("list offsets", err)
+	}
+
+	add(earliest)
+	return starts, nil
 }
 
-// waitingSince returns when the record at offset was written, or slightly earlier.
-func (s *source) waitingSince(ctx context.Context, t topicInfo, partition int32, offset, end int64) time.Time {
-	now := time.Now()
-	last, seen := s.observed[partition]
-	next := observation{end: end, at: now, offset: last.offset, since: last.since, readAt: last.readAt}
-	defer func() { s.observed[partition] = next }()
+// observe notes when the first waiting record of each partition was written, or an earlier time.
+func (s *source) observe(ctx context.Context, topic topicInfo, starts map[int32]int64, ends offsetResults) {
+	now, before := time.Now(), s.observed
+	s.observed = make(map[int32]observation, len(starts))
 
-	switch {
-	case offset >= end:
-		return time.Time{}
-	case seen && offset >= last.end:
-		return last.at // all waiting records arrived after the last measurement
-	case !last.since.IsZero() && (offset == last.offset || now.Sub(last.readAt) < timestampAge):
-		return last.since
+	var outdated []int32
+	for partition, offset := range starts {
+		end := ends.of(partition)
+		if end.err != nil {
+			continue
+		}
+
+		last, wasSeen := before[partition]
+		next := last
+		next.end, next.at = end.offset, now
+		switch {
+		case offset >= end.offset:
+			next.waitingSince = time.Time{}
+		case wasSeen && offset >= last.end:
+			next.waitingSince = last.at // all waiting records arrived after the last measurement
+		case last.waitingSince.IsZero() || offset != last.offset && now.Sub(last.readAt) >= timestampAge:
+			outdated = append(outdated, partition)
+		}
+
+		s.observed[partition] = next
 	}
 
-	since, err := s.timestamp(ctx, t, partition, offset)
-	if err != nil {
-		return time.Time{} // for example, retention deleted the record
+	slices.SortFunc(outdated, func(a, b int32) int { return s.observed[a].readAt.Compare(s.observed[b].readAt) })
+	for _, partition := range outdated[:min(len(outdated), maxTimestampReads)] {
+		next := s.observed[partition]
+		next.offset, next.readAt = starts[partition], now
+		next.waitingSince, _ = s.timestamp(ctx, topic, partition, next.offset) // for example, retention deleted the record
+		s.observed[partition] = next
 	}
-
-	next.offset, next.since, next.readAt = offset, since, now
-	return since
 }
 
 // A batch begins with its base offset and ends its header with two timestamps.
@@ -140,6 +183,9 @@ func (s *source) timestamp(ctx context.Context, t topicInfo, partition int32, of
 		return time.Time{}, err
 	}
 
+	ctx, cancel := s.withQueryTimeout(ctx)
+	defer cancel()
+
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1
 	asked := kmsg.NewFetchRequestTopic()
@@ -147,7 +193,7 @@ func (s *source) timestamp(ctx context.Context, t topicInfo, partition int32, of
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxBytes, req.MinBytes, req.Topics = 1, 1, []kmsg.FetchRequestTopic{asked}
 
-	answer, err := client.Broker(int(t.leaders[partition])).Request(ctx, req)
+	answer, err := client.Broker(int(t.leaders[partition].id)).Request(ctx, req)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -28,7 +28,6 @@ func TestSource(t *testing.T) {
 		return fmt.Appendf(nil, `{"n":%d,"filler":"%s"}`, i, bytes.Repeat([]byte("x"), 80))
 	}
 	sourcetest.Run(t, sourcetest.Harness{
-		// A reader without records wakes up once a second.
 		Blocked: 200 * time.Millisecond,
 		New: func(t *testing.T) *sourcetest.Subject {
 			topic := b.Topic(t, 1)

@@ -187,9 +187,8 @@ func (w *writer) checkTopic(ctx context.Context, name string) error {
 		return err
 	}
 
-	ctx, cancel := w.sink.withQueryTimeout(ctx)
+	ctx, cancel := w.life.Limit(ctx)
 	defer cancel()
-	defer context.AfterFunc(w.closing, cancel)()
 
 	if err := w.sink.refuseOwnInput(ctx, name); err != nil {
 		return err
@@ -223,6 +222,9 @@ func refuseTopic(err error, hint string) error { return &topicRefusal{badRecord(
 // refuseOwnInput refuses a topic that the route reads. Its records would circle forever. Two URLs
 // may lead to one cluster, so it compares the ids of the clusters.
 func (s *sink) refuseOwnInput(ctx context.Context, name string) error {
+	ctx, cancel := s.withQueryTimeout(ctx)
+	defer cancel()
+
 	inputs := kafkaInputs(destination.InputConfig(s.spec))
 	for _, config := range slices.DeleteFunc(inputs, func(input *Config) bool { return input.Topic != name }) {
 		var input endpoint

@@ -70,7 +70,7 @@ func TestARecordIsBlamedForItsTopicOnlyIfOthersWorkAndThatOneNeverHas(t *testing
 
 	b.DeleteTopic(t, topic)
 	harness.Eventually(t, time.Minute, func() error {
-		if _, _, err := s.describeNamed(t.Context(), topic); err == nil {
+		if _, err := s.describeNamed(t.Context(), topic); err == nil {
 			return errors.New("the broker still knows the topic")
 		}
 

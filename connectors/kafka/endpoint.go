@@ -5,7 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"strconv"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/combine"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 	"github.com/mqbridge/mqb/route"
 )
@@ -23,6 +28,10 @@ type endpoint struct {
 	config   *Config
 	spec     *route.Spec
 	settings settings
+
+	descriptions combine.Group[string, struct{}, topicInfo]
+	// partitionCount is that of the last topic that was described.
+	partitionCount atomic.Int64
 
 	mu     sync.Mutex
 	client *kgo.Client
@@ -36,6 +45,7 @@ func (e *endpoint) init(config *Config, spec *route.Spec, side route.Side) error
 
 	e.config, e.spec = config, spec
 	e.settings, _ = config.settings(side)
+	e.descriptions.Rest = func() time.Duration { return time.Duration(e.partitionCount.Load()) * restPerDescribed }
 	e.settings.dial.Access = spec.Access
 	e.settings.dial = e.settings.dial.WithCredentialCache()
 	return nil
@@ -80,23 +90,46 @@ func (e *endpoint) withQueryTimeout(ctx context.Context) (context.Context, conte
 	return context.WithTimeout(ctx, 2*e.settings.dial.Timeout())
 }
 
-// topicInfo is the metadata of the topic.
+// restPerDescribed is the pause between two descriptions for each partition of the topic. A description grows with
+// the topic, and so does the number of runs that ask for one.
+const restPerDescribed = 10 * time.Microsecond
+
+// partitionLeader is the broker that leads a partition. Its address is "" if there is none.
+type partitionLeader struct {
+	id, epoch int32
+	address   string
+}
+
+// topicInfo is the metadata of the topic. Callers share it, and must not change it.
 type topicInfo struct {
 	cluster string
 	id      kadm.TopicID
-	leaders map[int32]int32 // by partition
+	leaders map[int32]partitionLeader
 }
 
 // describeTopic asks a broker, because the cached metadata of a client may be older
 // than the topic.
-func (e *endpoint) describeTopic(ctx context.Context) (*kadm.Client, topicInfo, error) {
+func (e *endpoint) describeTopic(ctx context.Context) (topicInfo, error) {
 	return e.describeNamed(ctx, e.config.Topic)
 }
 
-func (e *endpoint) describeNamed(ctx context.Context, topic string) (*kadm.Client, topicInfo, error) {
+func (e *endpoint) describeNamed(ctx context.Context, topic string) (topicInfo, error) {
+	info, err := e.descriptions.Do(ctx, topic, struct{}{}, func(ctx context.Context, _ []struct{}) (topicInfo, error) {
+		ctx, cancel := e.withQueryTimeout(ctx)
+		defer cancel()
+		return e.askMetadata(ctx, topic)
+	})
+	if err != nil && ctx.Err() != nil {
+		return info, e.wrapTopicError(topic, "metadata", ctx.Err())
+	}
+
+	return info, err
+}
+
+func (e *endpoint) askMetadata(ctx context.Context, topic string) (topicInfo, error) {
 	c, err := e.sharedClient()
 	if err != nil {
-		return nil, topicInfo{}, err
+		return topicInfo{}, err
 	}
 
 	asked := kmsg.NewMetadataRequestTopic()
@@ -119,23 +152,29 @@ func (e *endpoint) describeNamed(ctx context.Context, topic string) (*kadm.Clien
 	}
 
 	if err != nil {
-		return nil, topicInfo{}, e.wrapTopicError(topic, "metadata", err)
+		return topicInfo{}, e.wrapTopicError(topic, "metadata", err)
 	}
 
 	if len(resp.Topics) != 1 {
-		return nil, topicInfo{}, e.wrapTopicError(topic, "metadata", fmt.Errorf("%d topics instead of one in the answer", len(resp.Topics)))
+		return topicInfo{}, e.wrapTopicError(topic, "metadata", fmt.Errorf("%d topics instead of one in the answer", len(resp.Topics)))
 	}
 
-	t := topicInfo{id: resp.Topics[0].TopicID, leaders: map[int32]int32{}}
+	t := topicInfo{id: resp.Topics[0].TopicID, leaders: make(map[int32]partitionLeader, len(resp.Topics[0].Partitions))}
 	if resp.ClusterID != nil {
 		t.cluster = *resp.ClusterID
 	}
 
-	for _, p := range resp.Topics[0].Partitions {
-		t.leaders[p.Partition] = p.Leader
+	addresses := map[int32]string{}
+	for _, broker := range resp.Brokers {
+		addresses[broker.NodeID] = net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
 	}
 
-	return kadm.NewClient(c), t, nil
+	for _, p := range resp.Topics[0].Partitions {
+		t.leaders[p.Partition] = partitionLeader{id: p.Leader, epoch: p.LeaderEpoch, address: addresses[p.Leader]}
+	}
+
+	e.partitionCount.Store(int64(len(t.leaders)))
+	return t, nil
 }
 
 // clusterID asks the brokers for their cluster, without naming a topic.
@@ -161,9 +200,7 @@ func (e *endpoint) clusterID(ctx context.Context) (string, error) {
 
 // checkBrokers asks the brokers for the topic, which need not exist.
 func (e *endpoint) checkBrokers(ctx context.Context) error {
-	ctx, cancel := e.withQueryTimeout(ctx)
-	defer cancel()
-	_, _, err := e.describeTopic(ctx)
+	_, err := e.describeTopic(ctx)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return nil
 	}

@@ -177,6 +177,6 @@ func (s *sink) newTopicPartitions(ctx context.Context) (int32, error) {
 
 	defer input.Close()
 
-	_, topic, err := input.describeTopic(ctx)
+	topic, err := input.describeTopic(ctx)
 	return int32(len(topic.leaders)), err
 }

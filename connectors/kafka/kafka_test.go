@@ -403,37 +403,6 @@ func TestABatchThatUnpacksToTooMuchIsNamedAndNotTriedForEver(t *testing.T) {
 	}
 }
 
-// While the pipeline is slow, the reader prefetches exactly one fetch.
-func TestASlowPipelineFindsTheNextFetchThereAndNoMore(t *testing.T) {
-	t.Parallel()
-	b := harness.Kafka(t)
-	topic := b.Topic(t, 1)
-	var records []*kgo.Record
-	for range 400 {
-		records = append(records, &kgo.Record{Topic: topic, Value: make([]byte, 50_000)})
-	}
-
-	b.Produce(t, records...) // 20 MB
-	s := newTestSource(t, b, topic)
-	r := openAt(t, s, 0, message.Position{})
-	read(t, r).Release()
-	first := read(t, r)
-	// The next fetch has arrived when the client holds records; nothing may follow it.
-	harness.Eventually(t, 20*time.Second, func() error {
-		if r.client.BufferedFetchRecords() == 0 {
-			return errors.New("nothing prefetched")
-		}
-
-		return nil
-	})
-	// The producer made record batches of up to 1 MB, and a fetch returns at least one.
-	if n := r.client.BufferedFetchBytes(); n > fetchBytes+1_000_000 {
-		t.Fatalf("%d bytes are buffered", n)
-	}
-
-	first.Release()
-}
-
 func TestFetchesThatUnpackToMuchAskForLess(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
@@ -456,7 +425,7 @@ func TestFetchesThatUnpackToMuchAskForLess(t *testing.T) {
 		t.Fatalf("%d records", len(g.values))
 	}
 
-	if r.asked != minFetchBytes {
-		t.Fatalf("asks for %d bytes that unpack to a thousand times as much", r.asked)
+	if r.fetch.maxBytes != minFetchBytes {
+		t.Fatalf("asks for %d bytes that unpack to a thousand times as much", r.fetch.maxBytes)
 	}
 }

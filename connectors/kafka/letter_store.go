@@ -193,7 +193,7 @@ func (s *sink) writeMarks(ctx context.Context, marks []*kgo.Record) error {
 	}
 	defer client.Close()
 
-	if _, _, err := s.describeNamed(ctx, topic); err != nil {
+	if _, err := s.describeNamed(ctx, topic); err != nil {
 		if err := dial.CreateStateTopic(ctx, client, s.config.marksState(), 1, map[string]string{"cleanup.policy": "compact"}); err != nil {
 			return s.wrapTopicError(topic, "create topic", err)
 		}
@@ -262,7 +262,7 @@ func (s *sink) findRange(ctx context.Context, topic string) (topicRange, error) 
 	ctx, cancel := s.withQueryTimeout(ctx)
 	defer cancel()
 
-	admin, info, err := s.describeNamed(ctx, topic)
+	info, err := s.describeNamed(ctx, topic)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return topicRange{name: topic}, nil
 	}
@@ -271,6 +271,12 @@ func (s *sink) findRange(ctx context.Context, topic string) (topicRange, error) 
 		return topicRange{}, err
 	}
 
+	client, err := s.sharedClient()
+	if err != nil {
+		return topicRange{}, err
+	}
+
+	admin := kadm.NewClient(client)
 	found := topicRange{name: topic, id: fmt.Sprintf("%x", info.id[:])}
 	if found.start, err = offsetsByPartition(admin.ListStartOffsets(ctx, topic)); err == nil {
 		found.end, err = offsetsByPartition(admin.ListCommittedOffsets(ctx, topic))
@@ -309,7 +315,7 @@ func (s *sink) scanTopic(ctx context.Context, r topicRange, visit func(*kgo.Reco
 	client, err := dial.Client(s.settings.dial,
 		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{r.name: unread}),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
-		kgo.FetchMaxBytes(fetchBytes), kgo.FetchMaxWait(100*time.Millisecond), kgo.MaxDecompressBatchBytes(unpackLimit(s.spec.MaxRecordBytes)))
+		kgo.FetchMaxBytes(firstFetchBytes), kgo.FetchMaxWait(100*time.Millisecond), kgo.MaxDecompressBatchBytes(unpackLimit(s.spec.MaxRecordBytes)))
 	if err != nil {
 		return s.wrapTopicError(r.name, "connect", err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // Open resumes at the recorded position. The first run starts at the committed offset
@@ -24,23 +24,21 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	s.logSettings(claim.Log)
-	r := &reader{source: s, claim: claim, partition: int32(partition), drain: -1, asked: fetchBytes}
-	if err := r.startFetching(ctx); err != nil {
+	r := &reader{source: s, claim: claim, partition: int32(partition), drain: -1}
+	if err := r.findStart(ctx); err != nil {
 		return nil, err
 	}
 
 	return r, nil
 }
 
-func (r *reader) startFetching(ctx context.Context) error {
-	ctx, cancel := r.source.withQueryTimeout(ctx)
-	defer cancel()
-	adm, topic, err := r.source.describeTopic(ctx)
+func (r *reader) findStart(ctx context.Context) error {
+	topic, err := r.source.describeTopic(ctx)
 	if err != nil {
 		return err
 	}
 
-	if err := r.source.refuseLiveGroup(ctx, adm); err != nil {
+	if err := r.source.refuseLiveGroup(ctx); err != nil {
 		return err
 	}
 
@@ -48,12 +46,12 @@ func (r *reader) startFetching(ctx context.Context) error {
 		return r.wrapError("open", errNoPartition)
 	}
 
-	log, err := r.source.logBounds(ctx, adm, r.partition)
+	log, err := r.source.logBounds(ctx, r.partition)
 	if err != nil {
 		return err
 	}
 
-	from, err := r.startPosition(ctx, adm, topic.id, log)
+	from, err := r.startPosition(ctx, topic.id, log)
 	if err != nil {
 		return err
 	}
@@ -75,7 +73,7 @@ func (r *reader) startFetching(ctx context.Context) error {
 	}
 
 	if until := r.claim.Times.Until; !until.IsZero() {
-		if r.drain, err = r.source.offsetAt(ctx, adm, r.partition, log, until); err != nil {
+		if r.drain, err = r.source.offsetAt(ctx, r.partition, log, until); err != nil {
 			return err
 		}
 	}
@@ -85,19 +83,13 @@ func (r *reader) startFetching(ctx context.Context) error {
 	r.placement, r.losses = fmt.Sprintf("%d/%d", r.partition, len(topic.leaders)), faithful.NewLosses(r.claim)
 	r.end.Store(log.end)
 	r.read.Store(from.offset)
-	r.pool = message.NewPool(r.claim.Budget, batchBytes)
-	r.closing, r.close = context.WithCancel(context.Background())
-	r.client, err = fetchOptions(&r.source.endpoint, r.claim.Spec.MaxRecordBytes, r.partition, from, &r.health)
-	if err != nil {
-		r.close()
-		return r.wrapError("open", connectors.Permanent(err, ""))
-	}
-
+	r.fetch = fetchState{leader: topic.leaders[r.partition], offset: from.offset, readable: log.end, maxBytes: firstFetchBytes, cost: fetchCost}
+	r.life = wait.NewLifetime()
 	return nil
 }
 
 // startPosition returns the position where the run starts.
-func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm.TopicID, log offsetRange) (position, error) {
+func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offsetRange) (position, error) {
 	if p := r.claim.Record.Position; !p.IsZero() {
 		at, err := decodePosition(p)
 		if err != nil {
@@ -110,7 +102,7 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 	start := position{topic: topic, offset: log.start, epoch: -1}
 	if !r.claim.Times.Since.IsZero() {
 		var err error
-		start.offset, err = r.startAtSince(ctx, adm, log)
+		start.offset, err = r.startAtSince(ctx, log)
 		r.chosen = true // so that the status shows the offset
 		return start, err
 	}
@@ -126,11 +118,17 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 	}
 
 	if r.source.config.GroupID != "" && !r.claim.Rewound {
-		offset, epoch, ok, err := r.source.committedOffset(ctx, adm, r.partition)
+		all, err := r.source.committedOffsets(ctx, r.partition)
 		if err != nil {
 			return position{}, err
 		}
 
+		committed := all.of(r.partition)
+		if committed.err != nil {
+			return position{}, r.source.wrapError("offsets of group "+r.source.config.GroupID, committed.err)
+		}
+
+		offset, ok := committed.offset, committed.offset >= 0
 		if ok && (offset < log.start || offset > log.end) {
 			return position{}, r.wrapError("open", &connectors.Error{
 				Class: connectors.ClassGap,
@@ -140,7 +138,7 @@ func (r *reader) startPosition(ctx context.Context, adm *kadm.Client, topic kadm
 		}
 
 		if ok {
-			start.offset, start.epoch = offset, epoch
+			start.offset, start.epoch = offset, committed.epoch
 		}
 	}
 

@@ -2,31 +2,23 @@ package kafka
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
+	"sync"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
-const (
-	// batchBytes is the size of a batch. The last record may exceed it.
-	batchBytes = 256 << 10
-	// idleWait is how often an idle reader checks the connection to the brokers.
-	idleWait = 2 * fetchWait
-	// unreachableAfter is how long all requests may fail before a reader gives up. An
-	// election of a new leader takes less time.
-	unreachableAfter = 5 * time.Second
-)
+// batchBytes is the size of a batch. The last record may exceed it.
+const batchBytes = 256 << 10
 
 // Names of our own metadata. Headers with these names are ignored, so that nobody can
 // forge them.
@@ -43,17 +35,15 @@ func isOwnMetadata(name string) bool {
 	return name == metaTombstone || strings.HasPrefix(name, metaSource)
 }
 
-// reader reads one partition for one run. Only the goroutine that calls Read uses its
-// fields, except for the gauge and the client.
+// reader reads one partition for one run.
 type reader struct {
 	source    *source
 	claim     connectors.Claim
 	partition int32
-	client    *kgo.Client
-	health    health
-	pool      *message.Pool
-	closing   context.Context // ends with Close, so that a waiting Read does too
-	close     context.CancelFunc
+	life      wait.Lifetime
+
+	// reading is held during Read. It guards the fields below, except for the gauge.
+	reading sync.Mutex
 
 	topic [16]byte
 	next  int64 // offset to read next
@@ -64,10 +54,10 @@ type reader struct {
 	// drain is the offset to stop at, -1 to continue forever.
 	drain int64
 
-	asked   int64         // bytes that a fetch asks for
-	fetched []*kgo.Record // of the last fetch
-	at      int           // index of the next record in fetched
-	failed  error         // returned when fetched is used up
+	fetch   fetchState
+	fetched fetched
+	at      int   // index of the next record in fetched
+	failed  error // returned when fetched is used up
 	scratch []byte
 
 	placement string // the value of propertyPartition
@@ -76,17 +66,21 @@ type reader struct {
 	lagGauge
 }
 
+var errReaderClosed = fmt.Errorf("reader is closed: %w", context.Canceled)
+
 // Read implements connectors.Reader.
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := r.life.Limit(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.closing, cancel)()
-	if r.chosen {
-		b, err := r.pool.Get(ctx)
-		if err != nil {
-			return nil, err
-		}
 
+	r.reading.Lock()
+	defer r.reading.Unlock()
+	if r.life.Err() != nil {
+		return nil, r.wrapError("fetch", errReaderClosed)
+	}
+
+	if r.chosen {
+		b := r.claim.Budget.NewBatch(0, message.Lease{})
 		r.chosen = false
 		r.setRange(b, r.next)
 		b.From = message.Position{}
@@ -94,180 +88,104 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	for {
-		if r.at < len(r.fetched) {
-			if r.isPastUntil(r.fetched[r.at].Offset) {
+		if r.at < len(r.fetched.records) {
+			if r.isPastUntil(r.fetched.records[r.at].Offset) {
+				r.dropFetched()
 				return nil, connectors.ErrEndOfInput
 			}
 
-			b, err := r.nextBatch(ctx)
-			if b != nil || err != nil {
+			if b, err := r.nextBatch(ctx); b != nil || err != nil {
 				return b, err
 			}
 
 			continue
 		}
 
-		if r.failed != nil {
-			return nil, r.failed
+		if r.failed != nil || r.isDrained() {
+			r.dropFetched()
+			return nil, cmp.Or(r.failed, connectors.ErrEndOfInput)
 		}
 
-		if r.drain >= 0 && r.next >= r.drain {
-			return nil, connectors.ErrEndOfInput
-		}
-
-		if err := r.pollFetch(ctx); err != nil {
+		if err := r.fetchRecords(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// pollFetch waits for a fetch, or for idleWait.
-func (r *reader) pollFetch(ctx context.Context) error {
-	wait, cancel := context.WithTimeout(ctx, idleWait)
-	defer cancel()
-	if len(r.fetched) > 0 {
-		// The reader wasn't waiting for the broker until now.
-		r.health.startWaiting()
+// isDrained reports whether all records before the offset to stop at were fetched.
+func (r *reader) isDrained() bool { return r.drain >= 0 && r.fetch.offset >= r.drain }
+
+// newBatch returns a batch with room for the next records. It gets their share of the memory of the fetch.
+func (r *reader) newBatch(ctx context.Context) (*message.Batch, error) {
+	size, perRecord := int64(0), int64(1)
+	if r.claim.Spec.FaithfulCopy || r.source.config.SourceMetadata {
+		perRecord = ownMetadataBytes
 	}
 
-	fetches := r.client.PollFetches(wait)
-	r.recycleRecords()
-	r.adjustFetchSize()
-	for i := range fetches {
-		for j := range fetches[i].Topics {
-			t := &fetches[i].Topics[j]
-			for k := range t.Partitions {
-				r.addFetched(t, &t.Partitions[k])
-			}
+	rest := r.fetched.records[r.at:]
+	for _, rec := range rest[:min(len(rest), max(1, r.claim.Spec.BatchSize))] {
+		if size += recordSize(rec) + perRecord; size >= batchBytes {
+			break
 		}
 	}
 
-	if r.failed == nil || wait.Err() == nil || !errors.Is(r.failed, wait.Err()) {
-		return nil
-	}
+	lease := r.fetched.lease.Split(size)
+	if lease.Bytes() < size { // the fetch cost more than it may acquire
+		lease.Release()
 
-	// The wait timed out; the fetch didn't fail.
-	r.failed = nil
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-
-	if err := r.health.unreachable(unreachableAfter); err != nil {
-		return r.wrapError("fetch", err)
-	}
-
-	return nil
-}
-
-// adjustFetchSize keeps the uncompressed size of a fetch close to unpackedBytes. It
-// ignores small changes.
-func (r *reader) adjustFetchSize() {
-	if n, ok := r.health.fetchSize(); ok && (n < r.asked*3/4 || n > r.asked*3/2) {
-		r.client.UpdateFetchMaxBytes(int32(n), int32(n))
-		r.asked = n
-	}
-}
-
-// addFetched adds the records of a fetch, followed by its error.
-func (r *reader) addFetched(t *kgo.FetchTopic, p *kgo.FetchPartition) {
-	if len(p.Records) > 0 && r.failed == nil {
-		if t.TopicID != r.topic && t.TopicID != [16]byte{} {
-			r.failed = r.wrapError("fetch", fmt.Errorf("the topic was deleted and created again: %w", connectors.ErrGap))
-			return
+		var err error
+		if lease, err = r.claim.Budget.Acquire(ctx, batchBytes); err != nil {
+			return nil, err
 		}
-
-		r.fetched = append(r.fetched, p.Records...)
-		r.end.Store(p.HighWatermark)
 	}
 
-	if p.Err != nil && r.failed == nil {
-		r.failed = r.classifyError(p.Err)
-	}
+	return r.claim.Budget.NewBatch(int(size), lease), nil
 }
 
-// classifyError returns the meaning of a fetch error.
-func (r *reader) classifyError(err error) error {
-	var loss *kgo.ErrDataLoss
-	var large *kgo.ErrDecompressTooLarge
-	switch {
-	case errors.As(err, &large):
-		return r.wrapError("fetch", &connectors.Error{
-			Class: connectors.ClassData,
-			Err:   fmt.Errorf("the records at offsets %d to %d were compressed together and unpack to more than %d bytes", large.Offset, large.NextOffset-1, unpackLimit(r.claim.Spec.MaxRecordBytes)),
-			Hint:  "up to twice max_record_bytes is unpacked, if that is more",
-		})
-	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return err
-	case errors.Is(err, kgo.ErrClientClosed):
-		return r.wrapError("fetch", errReaderClosed)
-	case errors.Is(err, kerr.OffsetOutOfRange):
-		return r.wrapError("fetch", fmt.Errorf("offset %d is not in the log any more: %w", r.next, connectors.ErrGap))
-	case errors.As(err, &loss):
-		return r.wrapError("fetch", fmt.Errorf("the log was truncated to offset %d after offset %d was read: %w", loss.ResetTo, loss.ConsumedTo, connectors.ErrGap))
-	case errors.Is(err, kerr.UnknownTopicID), errors.Is(err, kerr.InconsistentTopicID):
-		deleted := cause.Cause{Kind: cause.Missing, Object: cause.Named("topic", r.source.config.Topic), Hint: deletedHint}
-		return r.wrapError("fetch", cause.Mark(fmt.Errorf("the topic was deleted: %w", connectors.ErrGap), deleted))
-	}
-
-	at := r.next
-	if n := len(r.fetched); n > 0 {
-		at = r.fetched[n-1].Offset + 1
-	}
-
-	return r.wrapError(fmt.Sprintf("fetch from offset %d of", at), err)
-}
-
-// deletedHint is for a topic in which the route has a position.
-const deletedHint = "create the topic again, then run mqbctl checkpoint reset ROUTE: the stored position belongs to the deleted topic"
-
-var errReaderClosed = fmt.Errorf("reader is closed: %w", context.Canceled)
+// ownMetadataBytes is about what source_metadata or faithful_copy adds to a message.
+const ownMetadataBytes = 100
 
 // nextBatch creates a batch from fetched records. Payloads come first, each with a
 // newline, so that a file sink can copy them as one block. Keys and metadata follow. It
 // returns nil, nil if the remaining records must be ignored.
 func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
-	b, err := r.pool.Get(ctx)
+	b, err := r.newBatch(ctx)
 	if err != nil {
 		return nil, err
 	}
 
+	records := r.fetched.records
 	from, to := r.at, r.at
 	framed, end, room := true, r.next, batchBytes
 	epoch := r.epoch
 	most := max(1, r.claim.Spec.BatchSize)
-	for ; to < len(r.fetched) && b.Read < most && !r.isPastUntil(r.fetched[to].Offset); to++ {
-		rec := r.fetched[to]
-		if rec.Attrs.IsControl() || rec.Offset < end {
-			end = max(end, rec.Offset+1)
+	for ; to < len(records) && b.Read < most && !r.isPastUntil(records[to].Offset); to++ {
+		rec := records[to]
+		if rec.Offset < end {
 			continue
 		}
 
 		n := int(recordSize(rec)) + 1
-		if to > from && (n > room || rec.LeaderEpoch != epoch) {
+		if to > from && (n > room && !rec.Attrs.IsControl() || rec.LeaderEpoch != epoch) {
 			break
 		}
 
-		epoch = rec.LeaderEpoch
-		if r.tooLarge(rec) {
+		if isMarker := rec.Attrs.IsControl(); !isMarker && r.tooLarge(rec) {
 			if err := r.rejectRecord(ctx, rec); err != nil {
-				r.failed = err
+				// Do not read past a record that stopped the partition.
+				r.failed, r.fetched.records = err, records[:to]
 				break
 			}
 
-			b.Dropped++
-		} else {
+			b.Read, b.Dropped = b.Read+1, b.Dropped+1
+		} else if !isMarker {
 			framed = framed && bytes.IndexByte(rec.Value, '\n') < 0
 			b.Arena = append(append(b.Arena, rec.Value...), '\n')
-			room -= n
+			b.Read, room = b.Read+1, room-n
 		}
 
-		b.Read++
-		end = rec.Offset + 1
-	}
-
-	if r.failed != nil && to < len(r.fetched) {
-		// Do not read past a record that stopped the partition.
-		r.dropRecords(to)
+		// A marker counts too. With the epoch of the record before it, its offset would look like a truncation.
+		epoch, end = rec.LeaderEpoch, rec.Offset+1
 	}
 
 	if epoch != r.epoch {
@@ -275,7 +193,7 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 		r.place = &positions{topic: r.topic, epoch: epoch}
 	}
 
-	r.appendMessages(b, r.fetched[from:to])
+	r.appendMessages(b, records[from:to])
 	if framed {
 		b.MarkFramed()
 	}
@@ -371,22 +289,6 @@ func (r *reader) rejectRecord(ctx context.Context, rec *kgo.Record) error {
 	})
 }
 
-// recycleRecords returns the records of the last fetch to their slabs.
-func (r *reader) recycleRecords() {
-	r.dropRecords(0)
-	r.at = 0
-}
-
-// dropRecords returns the records from index i to their slabs.
-func (r *reader) dropRecords(i int) {
-	for _, rec := range r.fetched[i:] {
-		rec.Recycle()
-	}
-
-	clear(r.fetched[i:])
-	r.fetched = r.fetched[:i]
-}
-
 // Settle commits the position to the consumer group, if there is one, for tools that
 // show the lag. The real position is already stored (invariant 2). Only the first start
 // of a route reads the offsets of the group.
@@ -409,8 +311,12 @@ func (r *reader) Lag() int64 { return max(0, r.end.Load()-r.read.Load()) }
 
 // Close ends the fetches and makes a blocked Read return.
 func (r *reader) Close() error {
-	r.close()
-	r.client.Close()
+	r.life.End()
+	r.reading.Lock()
+	defer r.reading.Unlock()
+
+	r.leaveLeader()
+	r.dropFetched()
 	return nil
 }
 

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -25,10 +24,10 @@ func (w *writer) makeRecords(b *message.Batch, i, j int) {
 		pairs += b.MetaLen(m) + 1
 	}
 
-	w.records = slices.Grow(w.records[:0], n)[:n]
-	w.headers = slices.Grow(w.headers[:0], pairs+n*len(w.sink.config.Headers.Map()))
-	w.ids = slices.Grow(w.ids[:0], n*idBytes)
-	w.keys = slices.Grow(w.keys[:0], 1) // an empty key is not nil
+	w.records = message.Grow(w.budget, w.records[:0], n)[:n]
+	w.headers = message.Grow(w.budget, w.headers[:0], pairs+n*len(w.sink.config.Headers.Map()))
+	w.ids = message.Grow(w.budget, w.ids[:0], n*idBytes)
+	w.keys = message.Grow(w.budget, w.keys[:0], 1) // an empty key is not nil
 
 	now := w.sink.now()
 	for k := range w.records {
@@ -192,8 +191,13 @@ func (w *writer) headerName(b []byte) string {
 
 // releaseBatch removes all references to the batch.
 func (w *writer) releaseBatch() {
+	for k := 0; len(w.failed) > 0 && k < len(w.records); k++ {
+		delete(w.failed, &w.records[k])
+	}
+
 	clear(w.records)
-	clear(w.headers)
-	clear(w.failed)
+	clear(w.headers[:cap(w.headers)])
+	w.records, w.headers = message.Recycle(w.budget, w.records), message.Recycle(w.budget, w.headers)
+	w.ids, w.keys = message.Recycle(w.budget, w.ids), message.Recycle(w.budget, w.keys)
 	w.metadata.Reset()
 }

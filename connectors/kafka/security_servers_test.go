@@ -242,10 +242,14 @@ func testLoginTakenBack(t testing.TB, b *harness.KafkaBroker, a *harness.Authori
 
 	testkit.BoundInBenchmark(t, "failure", time.Since(began), 30*time.Second)
 
-	// The partition's next run reports the cause.
-	if _, err := s.Open(t.Context(), s.testClaim(t, 0, end)); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "username") {
-		t.Errorf("%v", err)
-	}
+	// The partition's next run reports the cause, once the login of the other connections has expired too.
+	harness.Eventually(t, time.Minute, func() error {
+		if _, err := s.Open(t.Context(), s.testClaim(t, 0, end)); connectors.Classify(err) != connectors.ClassPermanent || !strings.Contains(err.Error(), "username") {
+			return fmt.Errorf("got %v", err)
+		}
+
+		return nil
+	})
 }
 
 // A client that speaks plaintext to a listener with TLS, and the other way round.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 )
@@ -15,7 +13,7 @@ var _ connectors.Seeker = (*source)(nil)
 
 // Seek implements connectors.Seeker. It accepts only offsets that the partition has.
 func (s *source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
-	return s.seek(ctx, p, func(_ context.Context, _ *kadm.Client, _ int32, log offsetRange) (int64, error) {
+	return s.seek(ctx, p, func(_ context.Context, _ int32, log offsetRange) (int64, error) {
 		switch value {
 		case "earliest":
 			return log.start, nil
@@ -33,7 +31,7 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 }
 
 // offsetChooser returns an offset within a log.
-type offsetChooser func(ctx context.Context, adm *kadm.Client, partition int32, log offsetRange) (int64, error)
+type offsetChooser func(ctx context.Context, partition int32, log offsetRange) (int64, error)
 
 func (s *source) seek(ctx context.Context, p connectors.Partition, choose offsetChooser) (message.Position, error) {
 	partition, err := strconv.ParseInt(p.Attributes[attrPartition], 10, 32)
@@ -41,20 +39,18 @@ func (s *source) seek(ctx context.Context, p connectors.Partition, choose offset
 		return message.Position{}, s.wrapError("seek in "+p.ID, connectors.Permanent(fmt.Errorf("partition has no number: %w", err), ""))
 	}
 
-	ctx, cancel := s.withQueryTimeout(ctx)
-	defer cancel()
-	adm, topic, err := s.describeTopic(ctx)
+	topic, err := s.describeTopic(ctx)
 	if err != nil {
 		return message.Position{}, err
 	}
 
-	log, err := s.logBounds(ctx, adm, int32(partition))
+	log, err := s.logBounds(ctx, int32(partition))
 	if err != nil {
 		return message.Position{}, err
 	}
 
 	at := position{topic: topic.id, epoch: -1}
-	if at.offset, err = choose(ctx, adm, int32(partition), log); err != nil {
+	if at.offset, err = choose(ctx, int32(partition), log); err != nil {
 		return message.Position{}, err
 	}
 

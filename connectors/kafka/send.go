@@ -4,15 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"time"
+	"iter"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
-	"github.com/mqbridge/mqb/internal/hook"
 )
 
 // selection says which records to send.
@@ -28,7 +26,7 @@ const (
 func (w *writer) deliver(ctx context.Context, first int, which selection) error {
 	return w.splitter.Write(ctx, first, first+len(w.records), func(ctx context.Context, i, j int) error {
 		records := w.records[i-first : j-first]
-		if err := w.sendRecords(ctx, records, which); err != nil {
+		if err := w.sendRecords(ctx, w.selectRecords(records, which)); err != nil {
 			return err
 		}
 
@@ -37,138 +35,15 @@ func (w *writer) deliver(ctx context.Context, first int, which selection) error 
 	})
 }
 
-// sendRecords sends records in groups of at most sendLimit bytes. The error applies to all records. The
-// results of single records are in failed. After a failure, the later groups fail with it unsent, so
-// that no record overtakes another.
-func (w *writer) sendRecords(ctx context.Context, records []kgo.Record, which selection) error {
-	w.lastFailure = nil
-	group, bytes := w.group[:0], int64(0)
-	defer func() { w.group = group }()
-
-	for k := range records {
-		r := &records[k]
-		if isRefused(r) || which == failedRecords && w.failed[r] == nil {
-			continue
-		}
-
-		if w.sendLimit > 0 {
-			size := wireSize(r)
-			if bytes += size; bytes > w.sendLimit && len(group) > 0 {
-				if err := w.sendGroup(ctx, group); err != nil {
-					return err
-				}
-
-				group, bytes = group[:0], size
+// selectRecords yields the records that can be sent.
+func (w *writer) selectRecords(records []kgo.Record, which selection) iter.Seq[*kgo.Record] {
+	return func(yield func(*kgo.Record) bool) {
+		for k := range records {
+			if r := &records[k]; !isRefused(r) && (which == allRecords || w.failed[r] != nil) && !yield(r) {
+				return
 			}
 		}
-
-		group = append(group, r)
 	}
-
-	return w.sendGroup(ctx, group)
-}
-
-// wireSize is more than a record adds to a batch before compression, including a share of the batch's header.
-func wireSize(r *kgo.Record) int64 { return recordSize(r) + 90 + 10*int64(len(r.Headers)) }
-
-// sendGroup passes records to the client and waits until it has finished with all of them.
-func (w *writer) sendGroup(ctx context.Context, group []*kgo.Record) error {
-	if w.lastFailure != nil || len(group) == 0 {
-		for _, r := range group {
-			w.failed[r] = w.lastFailure
-		}
-
-		return nil
-	}
-
-	client, err := w.producerClient()
-	if err != nil {
-		return err
-	}
-
-	// The client would measure the delivery timeout from the timestamp of a record, which is old in a copy.
-	delivery := context.Background()
-	if w.sink.isFaithful {
-		var cancel context.CancelFunc
-		delivery, cancel = context.WithTimeout(delivery, w.sink.settings.delivery)
-		defer cancel()
-	}
-
-	for k := 0; len(w.failed) > 0 && k < len(group); k++ {
-		delete(w.failed, group[k])
-	}
-
-	w.health.startWaiting()
-	w.pending.Add(len(group))
-	for _, r := range group {
-		r.Context = delivery
-		client.Produce(delivery, r, w.promise)
-	}
-
-	hook.At("kafka.buffered")
-	if err = w.waitForAnswers(ctx, client); err != nil {
-		w.abandonClient()
-	}
-
-	// Wait, because kgo may still read the memory of the records.
-	w.pending.Wait()
-	hook.At("kafka.answered")
-
-	if w.lastFailure != nil {
-		w.learnLimit(group)
-	}
-
-	return err
-}
-
-// waitForAnswers waits for the responses while the brokers are reachable. The client has its own time
-// limit, but ignores it for a request that is on its way, or that a transaction may contain.
-func (w *writer) waitForAnswers(ctx context.Context, client *kgo.Client) error {
-	began, limit := time.Now(), w.sink.settings.delivery+w.sink.settings.request
-	for {
-		wait, cancel := context.WithTimeout(ctx, idleWait)
-		stop := context.AfterFunc(w.closing, cancel)
-		err := client.Flush(wait)
-		stop()
-		cancel()
-
-		switch {
-		case w.closing.Err() != nil:
-			return w.sink.wrapError("produce", fmt.Errorf("%w: %w", errClosed, context.Canceled))
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return w.sink.wrapError("produce", ctx.Err())
-		case time.Since(began) > limit:
-			return w.sink.wrapError("produce", fmt.Errorf("the brokers have not confirmed the records within %v (delivery.timeout.ms plus request.timeout.ms)", limit))
-		}
-
-		if err := w.health.unreachable(unreachableAfter); err != nil {
-			return w.sink.wrapError("produce", err)
-		}
-	}
-}
-
-// learnLimit halves the size of groups if this one was too large. It was above the real limit, so later
-// groups may still have half of that.
-func (w *writer) learnLimit(group []*kgo.Record) {
-	bytes, refused := int64(0), 0
-	for _, r := range group {
-		bytes += wireSize(r)
-		if isTooLarge(w.failed[r]) {
-			refused++
-		}
-	}
-
-	if refused > 1 {
-		w.limitGroups(bytes / 2)
-	}
-}
-
-func (w *writer) limitGroups(bytes int64) { w.sendLimit = min(cmp.Or(w.sendLimit, bytes), bytes) }
-
-func isTooLarge(err error) bool {
-	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge)
 }
 
 // classifyFailures returns the result of records for batches.Send. Their messages begin at first.
@@ -237,6 +112,7 @@ func (w *writer) explainFailure(r *kgo.Record, err error) error {
 func (w *writer) dropStaleClient(cause error) {
 	if errors.Is(cause, kerr.UnknownTopicID) || errors.Is(cause, kerr.UnknownTopicOrPartition) {
 		w.abandonClient()
+		w.sink.producers.dropIdle()
 		w.forgetTopics()
 	}
 }

@@ -86,7 +86,7 @@ func commit(t *testing.T, s *sink, batch *message.Batch) error {
 	}
 
 	claim := sinkClaim()
-	claim.Key = t.Name()
+	claim.Key, claim.Record.Session = t.Name(), prepared.Session()
 	opened, err := prepared.Open(t.Context(), claim)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"hash/crc32"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -10,6 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/internal/combine"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -36,19 +39,21 @@ func sinkCapabilities(config any) route.SinkCapabilities {
 	return c
 }
 
-// sink is shared by the runs of a route on this node. Each writer has its own client,
-// so closing one does not lose the records of others.
+// sink is shared by the runs of a route on this node.
 type sink struct {
 	endpoint
 	templates
 	limit      *destination.Limit
 	isFaithful bool
 	topics     topicCache
+	openings   combine.Group[string, *slog.Logger, topicSettings]
+	producers  producerPool
 	now        func() time.Time
 }
 
 func newSink(config *Config, spec *route.Spec) (*sink, error) {
 	s := &sink{isFaithful: spec.FaithfulCopy, limit: destination.NewLimit(config.MaxDestinations), now: time.Now}
+	s.producers.sink, s.producers.turns = s, wait.NewQueue(maxWrites, slowWrite)
 	s.templates, _ = config.compileTemplates() // init reports the errors
 	return s, s.init(config, spec, route.Output)
 }
@@ -81,11 +86,20 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	if _, err := w.producerClient(); err != nil {
-		return nil, err
+	// Settings that the library refuses must stop the start, not the first write.
+	lent, err := s.producers.take()
+	if err != nil {
+		return nil, s.wrapError("produce", connectors.Permanent(err, ""))
 	}
 
+	s.producers.put(lent)
 	return w, nil
+}
+
+// Close implements connectors.Sink.
+func (s *sink) Close() error {
+	s.producers.close()
+	return s.endpoint.Close()
 }
 
 // producerOptions returns the options for the client of a writer.

@@ -537,7 +537,7 @@ func TestAFailedTryThatIsNotAboutTheTopicKeepsTheProducer(t *testing.T) {
 		kgo.ErrRecordTimeout: true, kerr.NotEnoughReplicas: true, kerr.LeaderNotAvailable: true,
 		kerr.UnknownTopicID: false, kerr.UnknownTopicOrPartition: false,
 	} {
-		if _, err := w.producerClient(); err != nil {
+		if _, err := w.useProducer(); err != nil {
 			t.Fatal(err)
 		}
 
@@ -548,7 +548,7 @@ func TestAFailedTryThatIsNotAboutTheTopicKeepsTheProducer(t *testing.T) {
 		}
 
 		w.releaseBatch()
-		if (w.client != nil) != kept {
+		if (w.producer != nil) != kept {
 			t.Errorf("%v: the producer was kept: %v", err, !kept)
 		}
 	}
@@ -578,7 +578,7 @@ func TestPartitionsThatAreAddedWhileItWritesAreUsed(t *testing.T) {
 	write()
 	b.AddPartitions(t, topic, 3)
 	// Force a metadata refresh. Otherwise the client would take minutes to see the new partitions.
-	w.client.ForceMetadataRefresh()
+	w.sink.producers.idle[0].client.ForceMetadataRefresh()
 	used := map[int32]bool{}
 	harness.Eventually(t, 30*time.Second, func() error {
 		write()

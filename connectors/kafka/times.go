@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 )
@@ -14,36 +12,29 @@ var _ connectors.TimeSeeker = (*source)(nil)
 
 // SeekTime implements connectors.TimeSeeker.
 func (s *source) SeekTime(ctx context.Context, p connectors.Partition, t time.Time) (message.Position, error) {
-	return s.seek(ctx, p, func(ctx context.Context, adm *kadm.Client, partition int32, log offsetRange) (int64, error) {
-		return s.offsetAt(ctx, adm, partition, log, t)
+	return s.seek(ctx, p, func(ctx context.Context, partition int32, log offsetRange) (int64, error) {
+		return s.offsetAt(ctx, partition, log, t)
 	})
 }
 
 // offsetAt returns the offset of the first record at or after t, or the end of the log.
-func (s *source) offsetAt(ctx context.Context, adm *kadm.Client, partition int32, log offsetRange, t time.Time) (int64, error) {
+func (s *source) offsetAt(ctx context.Context, partition int32, log offsetRange, t time.Time) (int64, error) {
 	// Negative times have special meanings, such as "latest".
-	offsets, err := adm.ListOffsetsAfterMilli(ctx, max(0, connectors.CeilTime(t, time.Millisecond).UnixMilli()), s.config.Topic)
-	found, ok := offsets.Lookup(s.config.Topic, partition)
-	switch {
-	case err != nil:
-	case !ok:
-		err = errNoPartition
-	default:
-		err = found.Err
-	}
-
+	found, err := s.listOffset(ctx, max(0, connectors.CeilTime(t, time.Millisecond).UnixMilli()), partition)
 	if err != nil {
 		return 0, s.wrapError("find the offset of a time", err)
 	}
 
-	// If there is no such record, the library asks for the end in a second request. A record that
-	// arrives between the two would be skipped, but it comes after log.end.
-	return max(log.start, min(found.Offset, log.end)), nil
+	if found < 0 {
+		return log.end, nil
+	}
+
+	return max(log.start, min(found, log.end)), nil
 }
 
 // startAtSince returns the first offset of a partition that starts at a time.
-func (r *reader) startAtSince(ctx context.Context, adm *kadm.Client, log offsetRange) (int64, error) {
-	offset, err := r.source.offsetAt(ctx, adm, r.partition, log, r.claim.Times.Since)
+func (r *reader) startAtSince(ctx context.Context, log offsetRange) (int64, error) {
+	offset, err := r.source.offsetAt(ctx, r.partition, log, r.claim.Times.Since)
 	if err == nil && offset == log.start && log.start > 0 {
 		r.claim.WarnOfRetention()
 	}

@@ -8,11 +8,13 @@ import (
 	"log/slog"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
 )
@@ -31,6 +33,8 @@ type topicSettings struct {
 type topicCache struct {
 	mu     sync.RWMutex
 	byName map[string]topicSettings
+	// growths counts how often a topic has got more partitions.
+	growths atomic.Int64
 }
 
 func (c *topicCache) get(name string) topicSettings {
@@ -57,7 +61,30 @@ func (c *topicCache) put(name string, topic topicSettings) {
 		c.byName = map[string]topicSettings{}
 	}
 
+	if before, ok := c.byName[name]; ok && before.partitions < topic.partitions {
+		c.growths.Add(1)
+	}
+
 	c.byName[name] = topic
+}
+
+// isAheadOf reports whether a topic has more partitions than a client knows of it.
+func (c *topicCache) isAheadOf(client *kgo.Client) bool {
+	knows := func(name string, partition int32) bool {
+		leader, _, err := client.PartitionLeader(name, partition)
+		return leader >= 0 || err != nil
+	}
+
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+
+	for name, topic := range c.byName {
+		if knows(name, 0) && !knows(name, topic.partitions-1) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // batchLimit returns the size above which the client refuses a record, and divides a batch.
@@ -83,30 +110,45 @@ func (w *writer) open(ctx context.Context) error {
 		return nil
 	}
 
-	ctx, cancel := w.sink.withQueryTimeout(ctx)
-	defer cancel()
-
 	return w.openTopic(ctx, w.sink.config.Topic)
 }
 
 // openTopic creates a topic if necessary, and reads its settings.
 func (w *writer) openTopic(ctx context.Context, name string) error {
-	info, err := w.sink.ensureTopic(ctx, name, w.log)
+	topic, err := w.sink.openings.Do(ctx, name, w.log, func(ctx context.Context, logs []*slog.Logger) (topicSettings, error) {
+		return w.sink.lookUpTopic(ctx, name, logs[0])
+	})
 	if err != nil {
 		return err
-	}
-
-	topic := topicSettings{partitions: int32(len(info.leaders))}
-	if err := w.sink.readTopicConfig(ctx, name, &topic); err != nil && w.sink.isFaithful {
-		w.log.Warn("kafka: can't read the configuration of the topic: with LogAppendTime, it would replace timestamps unnoticed (allow DescribeConfigs)", "topic", name, "error", err)
 	}
 
 	if w.sink.leavesSizeToBroker(topic) {
 		w.limitGroups(int64(cmp.Or(min(topic.maxBytes, maxBatchBytes), defaultBatchBytes)))
 	}
 
-	w.sink.topics.put(name, topic)
 	return nil
+}
+
+func (s *sink) lookUpTopic(ctx context.Context, name string, log *slog.Logger) (topicSettings, error) {
+	ctx, cancel := s.withQueryTimeout(ctx)
+	defer cancel()
+
+	info, err := s.ensureTopic(ctx, name, log)
+	if err != nil {
+		return topicSettings{}, err
+	}
+
+	topic := topicSettings{partitions: int32(len(info.leaders))}
+	if err := s.readTopicConfig(ctx, name, &topic); err != nil && s.isFaithful {
+		log.Warn("kafka: can't read the configuration of the topic: with LogAppendTime, it would replace timestamps unnoticed (allow DescribeConfigs)", "topic", name, "error", err)
+	}
+
+	if ctx.Err() != nil { // the settings may be incomplete, and other runs use them too
+		return topic, s.wrapTopicError(name, "read the configuration", ctx.Err())
+	}
+
+	s.topics.put(name, topic)
+	return topic, nil
 }
 
 func (s *sink) readTopicConfig(ctx context.Context, name string, topic *topicSettings) error {
@@ -137,7 +179,7 @@ func (s *sink) readTopicConfig(ctx context.Context, name string, topic *topicSet
 // ensureTopic creates the topic if it does not exist. Several partitions and nodes may
 // do that at the same time, so "already exists" is not an error.
 func (s *sink) ensureTopic(ctx context.Context, topic string, log *slog.Logger) (topicInfo, error) {
-	_, info, err := s.describeNamed(ctx, topic)
+	info, err := s.describeNamed(ctx, topic)
 	if !errors.Is(err, kerr.UnknownTopicOrPartition) || !s.config.createsTopic() {
 		return info, err
 	}
@@ -167,13 +209,13 @@ func (s *sink) ensureTopic(ctx context.Context, topic string, log *slog.Logger) 
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval = 10 * time.Millisecond
 	return backoff.Retry(ctx, func() (topicInfo, error) {
-		_, info, err := s.describeNamed(ctx, topic)
+		info, err := s.describeNamed(ctx, topic)
 		if err == nil && len(info.leaders) == 0 {
 			err = s.wrapTopicError(topic, "create topic", kerr.LeaderNotAvailable)
 		}
 
 		for n, leader := range info.leaders {
-			if leader < 0 {
+			if leader.id < 0 {
 				err = s.wrapTopicError(topic, fmt.Sprintf("create topic: partition %d", n), kerr.LeaderNotAvailable)
 			}
 		}

@@ -1,0 +1,145 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+// producer is a client that one goroutine at a time sends through.
+type producer struct {
+	client *kgo.Client
+	health health
+	// growths is that of the sink's topics when the client last knew all their partitions.
+	growths int64
+}
+
+// learnPartitions waits until the client knows the partitions that a later run has found. By itself it looks only every
+// five minutes, and would put the records of a faithful copy into other partitions until then.
+func (p *producer) learnPartitions(ctx context.Context, s *sink) error {
+	growths := s.topics.growths.Load()
+	if growths == p.growths {
+		return nil
+	}
+
+	ctx, cancel := s.withQueryTimeout(ctx)
+	defer cancel()
+
+	for s.topics.isAheadOf(p.client) {
+		p.client.ForceMetadataRefresh()
+		if err := wait.Sleep(ctx, minRetryPause); err != nil {
+			return s.wrapError("look up new partitions", err)
+		}
+	}
+
+	p.growths = growths
+	return nil
+}
+
+func (s *sink) newProducer(options ...kgo.Opt) (p *producer, err error) {
+	p = &producer{}
+	p.client, err = dial.Client(s.settings.dial, slices.Concat(s.producerOptions(), options, []kgo.Opt{kgo.WithHooks(&p.health)})...)
+	return p, err
+}
+
+const (
+	// maxWrites is how many writes without transactions a route sends at once on a node.
+	maxWrites = 16
+	// slowWrite is the time after which a write no longer counts for that, so that it doesn't hold up other partitions.
+	slowWrite = time.Second
+)
+
+// producerPool lends the producers of an output without transactions, each for one write. So a failure never
+// concerns the records of two runs. Safe for concurrent use.
+type producerPool struct {
+	sink  *sink
+	turns *wait.Queue
+
+	mu       sync.Mutex
+	idle     []*producer
+	isClosed bool
+}
+
+func (p *producerPool) take() (*producer, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if last := len(p.idle) - 1; last >= 0 {
+		taken := p.idle[last]
+		p.idle = slices.Delete(p.idle, last, last+1)
+		return taken, nil
+	}
+
+	if !p.sink.settings.isIdempotent() {
+		return p.sink.newProducer()
+	}
+
+	// After delivery.timeout.ms, unanswered records count as failed and are written
+	// again. This may create duplicates (at-least-once).
+	return p.sink.newProducer(kgo.AllowIdempotentProduceCancellation())
+}
+
+func (p *producerPool) put(returned *producer) {
+	p.mu.Lock()
+	isKept := !p.isClosed && len(p.idle) < maxWrites
+	if isKept {
+		p.idle = append(p.idle, returned)
+	}
+
+	p.mu.Unlock()
+	if !isKept {
+		returned.client.Close()
+	}
+}
+
+// dropIdle closes the producers that no write uses.
+func (p *producerPool) dropIdle() {
+	p.mu.Lock()
+	idle := p.idle
+	p.idle = nil
+	p.mu.Unlock()
+
+	for _, dropped := range idle {
+		dropped.client.Close()
+	}
+}
+
+func (p *producerPool) close() {
+	p.mu.Lock()
+	p.isClosed = true
+	p.mu.Unlock()
+
+	p.dropIdle()
+}
+
+// withProducer lends the writer a producer for one write.
+func (w *writer) withProducer(ctx context.Context, write func() error) error {
+	if w.currentProducer() == nil {
+		waiting, cancel := w.life.Limit(ctx)
+		endTurn, err := w.sink.producers.turns.Turn(waiting)
+		cancel()
+		if err != nil {
+			return w.sink.wrapError("produce", err)
+		}
+
+		defer endTurn()
+	}
+
+	err := write()
+
+	// The writer keeps a producer whose requests may still be on their way: after a failure, and with acks: 0. With
+	// another one, its next records could overtake them.
+	if err == nil && w.sink.settings.acks != kgo.NoAck() {
+		if lent := w.takeProducer(); lent != nil {
+			w.sink.producers.put(lent)
+		}
+	}
+
+	return err
+}
