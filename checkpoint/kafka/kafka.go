@@ -24,7 +24,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/combine"
@@ -46,19 +45,15 @@ const (
 	swapTimeout = 10 * time.Second
 	// swapTries bounds how often a Swap repeats after another one took its id.
 	swapTries = 16
-	// maxSwaps is how many Swaps run at once, since each opens connections. The others wait, without a time limit.
-	maxSwaps = 8
 )
 
 // Store implements checkpoint.Store and checkpoint.SessionEnder.
 type Store struct {
-	config   dial.Config
 	client   *kgo.Client
 	identity string
 
 	logs  [partitions]partitionLog
 	reads combine.Group[int32, logQuery, logView]
-	swaps *wait.Queue
 
 	endings combine.Group[string, struct{}, struct{}]
 	// endedSessions has the sessions that EndSession ended. No id is used again, so the claims of all its runs end it once.
@@ -79,13 +74,12 @@ func Open(ctx context.Context, config Config) (*Store, error) { return OpenFor(c
 // OpenFor is Open for an output. A new topic is at least as durable as the topic of that output, whose name may
 // have the wildcard *.
 func OpenFor(ctx context.Context, config Config, outputTopic string) (*Store, error) {
-	config = config.WithCredentialCache() // each Swap makes a client
-	client, err := dial.Client(config, dial.FetchByName())
+	client, err := dial.Client(config, pinnedVersions())
 	if err != nil {
 		return nil, err
 	}
 
-	s := &Store{config: config, client: client, swaps: wait.NewQueue(maxSwaps, callTimeout)}
+	s := &Store{client: client}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := s.prepareTopic(ctx, outputTopic); err != nil {
@@ -94,7 +88,7 @@ func OpenFor(ctx context.Context, config Config, outputTopic string) (*Store, er
 	}
 
 	for n := range s.logs {
-		s.logs[n] = partitionLog{store: s, number: int32(n)}
+		s.logs[n].store, s.logs[n].number = s, int32(n)
 	}
 
 	return s, nil
@@ -168,9 +162,9 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 	return entries, nil
 }
 
-// errTaken means that another Swap took the transactional id. Only the stored record shows whether the
+// errTaken means that a Swap was interrupted, usually by another one that took the transactional id. Only the stored record shows whether the
 // write succeeded.
-var errTaken = errors.New("another writer was faster")
+var errTaken = errors.New("the write was interrupted")
 
 // Swap implements checkpoint.Store.
 func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec checkpoint.Record) error {
@@ -178,12 +172,6 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 	if err != nil {
 		return err
 	}
-
-	endTurn, err := s.swaps.Turn(ctx)
-	if err != nil {
-		return fmt.Errorf("swap %s: %w", key, err)
-	}
-	defer endTurn()
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -213,15 +201,9 @@ func (s *Store) trySwap(ctx context.Context, key string, expected uint64, rec ch
 		return err // without disturbing others
 	}
 
-	writer, err := dial.Client(s.config, kgo.TransactionalID(swapID(key)), kgo.TransactionTimeout(swapTimeout),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RetryBackoffFn(Backoff), kgo.ProducerLinger(0))
-	if err != nil {
-		return err
-	}
-	defer writer.Close()
-
 	// Every other Swap of this record that has not committed yet fails from here on.
-	if _, _, err := writer.ProducerID(ctx); err != nil {
+	id, err := s.takeID(ctx, swapID(key))
+	if err != nil {
 		return takenError(err)
 	}
 
@@ -241,17 +223,7 @@ func (s *Store) trySwap(ctx context.Context, key string, expected uint64, rec ch
 		}
 	}
 
-	if err := writer.BeginTransaction(); err != nil {
-		return takenError(err)
-	}
-
-	copied := *message
-	if err := writer.ProduceSync(ctx, &copied).FirstErr(); err != nil {
-		_ = writer.EndTransaction(ctx, kgo.TryAbort)
-		return takenError(err)
-	}
-
-	return takenError(writer.EndTransaction(ctx, kgo.TryCommit))
+	return takenError(s.commit(ctx, id, message))
 }
 
 // compare returns the record if it has the expected version.
@@ -277,9 +249,9 @@ func swapID(key string) string {
 	return idPrefix + "record-" + hex.EncodeToString(sum[:12])
 }
 
-// takenError marks an error that means that somebody else uses the transactional id.
+// takenError marks an error after which a Swap starts again: somebody else uses the transactional id, or a leader has changed.
 func takenError(err error) error {
-	if IsFenced(err) {
+	if IsFenced(err) || kerr.IsRetriable(err) {
 		return fmt.Errorf("%w: %w", errTaken, err)
 	}
 
@@ -308,37 +280,18 @@ func (s *Store) EndSession(ctx context.Context, session string) error {
 			return struct{}{}, nil
 		}
 
-		return struct{}{}, s.takeID(ctx, session)
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+
+		id, err := s.takeID(ctx, session)
+		if err == nil {
+			s.ended.Store(id.producer, true)
+			s.endedSessions.Store(session, true)
+		}
+
+		return struct{}{}, err
 	})
 	return err
-}
-
-func (s *Store) takeID(ctx context.Context, session string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	request := kmsg.NewPtrInitProducerIDRequest()
-	request.TransactionalID = &session
-	request.TransactionTimeoutMillis = int32(swapTimeout.Milliseconds())
-	for {
-		response, err := request.RequestWith(ctx, s.client)
-		if err == nil {
-			err = kerr.ErrorForCode(response.ErrorCode)
-		}
-
-		// The brokers are still completing the transaction.
-		if !errors.Is(err, kerr.ConcurrentTransactions) {
-			if err == nil {
-				s.ended.Store(response.ProducerID, true)
-				s.endedSessions.Store(session, true)
-			}
-
-			return err
-		}
-
-		if err := wait.Sleep(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
 }
 
 // wantedSettings keep the last record of each key, forever. Small segments are cleaned soon, so

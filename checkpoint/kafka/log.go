@@ -9,6 +9,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -40,6 +41,7 @@ var errCompacted = errors.New("the log was compacted since the previous call")
 type partitionLog struct {
 	store  *Store
 	number int32
+	leader atomic.Int32 // the broker that has last answered
 
 	// Only one round of the store's reads at a time uses these.
 	next      int64 // offset of the next message
@@ -197,7 +199,7 @@ func (l *partitionLog) rewind() {
 
 // readNew reads to the end of the partition. It returns errCompacted if it can't continue the previous call.
 func (l *partitionLog) readNew(ctx context.Context) error {
-	end, leader, err := l.listOffset(ctx, logEnd)
+	end, err := l.listOffset(ctx, logEnd)
 	if err != nil {
 		return err
 	}
@@ -209,15 +211,15 @@ func (l *partitionLog) readNew(ctx context.Context) error {
 
 	for resumed, failures := l.next > 0, 0; l.next < end; {
 		before := l.next
-		err := l.fetch(ctx, leader, resumed)
+		err := l.fetch(ctx, resumed)
 		switch {
 		case errors.Is(err, kerr.OffsetOutOfRange) && resumed:
 			return errCompacted
 		case errors.Is(err, kerr.OffsetOutOfRange):
-			l.next, leader, err = l.listOffset(ctx, logStart)
+			l.next, err = l.listOffset(ctx, logStart)
 		case kerr.IsRetriable(err), err == nil && l.next == before: // the leader may have changed
 			if err = wait.Sleep(ctx, Backoff(failures)); err == nil {
-				_, leader, err = l.listOffset(ctx, logEnd)
+				_, err = l.listOffset(ctx, logEnd)
 			}
 
 			failures++
@@ -237,9 +239,9 @@ const (
 	logStart = -2
 )
 
-// listOffset also returns the leader that has answered. Unlike a fetch, it never gets an end from a new leader that is
+// listOffset also finds the leader. Unlike a fetch, it never gets an end from a new leader that is
 // lower than that of the old one.
-func (l *partitionLog) listOffset(ctx context.Context, which int64) (offset int64, leader int32, err error) {
+func (l *partitionLog) listOffset(ctx context.Context, which int64) (int64, error) {
 	partition := kmsg.NewListOffsetsRequestTopicPartition()
 	partition.Partition, partition.Timestamp = l.number, which
 	topic := kmsg.NewListOffsetsRequestTopic()
@@ -249,16 +251,17 @@ func (l *partitionLog) listOffset(ctx context.Context, which int64) (offset int6
 
 	for _, shard := range l.store.client.RequestSharded(ctx, request) {
 		if shard.Err != nil {
-			return 0, 0, shard.Err
+			return 0, shard.Err
 		}
 
 		if response, ok := shard.Resp.(*kmsg.ListOffsetsResponse); ok && len(response.Topics) == 1 && len(response.Topics[0].Partitions) == 1 {
 			found := response.Topics[0].Partitions[0]
-			return found.Offset, shard.Meta.NodeID, kerr.ErrorForCode(found.ErrorCode)
+			l.leader.Store(shard.Meta.NodeID)
+			return found.Offset, kerr.ErrorForCode(found.ErrorCode)
 		}
 	}
 
-	return 0, 0, kerr.UnknownTopicOrPartition
+	return 0, kerr.UnknownTopicOrPartition
 }
 
 // fetchBytes bounds a fetch. All partitions of the topic may be read at once.
@@ -267,7 +270,7 @@ const fetchBytes = 256 << 10
 var decompressor = kgo.DefaultDecompressor()
 
 // fetch reads the next messages, without waiting for new ones.
-func (l *partitionLog) fetch(ctx context.Context, leader int32, resumed bool) error {
+func (l *partitionLog) fetch(ctx context.Context, resumed bool) error {
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = l.number, l.next, fetchBytes
 	topic := kmsg.NewFetchRequestTopic()
@@ -275,13 +278,12 @@ func (l *partitionLog) fetch(ctx context.Context, leader int32, resumed bool) er
 	request := kmsg.NewPtrFetchRequest()
 	request.MaxBytes, request.Topics = fetchBytes, append(request.Topics, topic)
 
-	answer, err := l.store.client.Broker(int(leader)).RetriableRequest(ctx, request)
+	response, err := request.RequestWith(ctx, retrying{l.store.client.Broker(int(l.leader.Load()))})
 	if err != nil {
 		return err
 	}
 
-	response, ok := answer.(*kmsg.FetchResponse)
-	if !ok || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
 		return nil // a broker that throttles us sends nothing
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -103,7 +104,11 @@ func (s *source) openLanes(key laneKey) (l *lanes, err error) {
 	// With the broker as their only seed, the clients need no metadata, and no connection for it.
 	options := []kgo.Opt{kgo.SeedBrokers(key.address), kgo.MaxDecompressBatchBytes(unpackLimit(s.spec.MaxRecordBytes))}
 	if key.topic == [16]byte{} {
-		options = append(options, dial.FetchByName())
+		const lastWithNames = 12 // later versions name topics by their ids
+
+		versions := kversion.Stable()
+		versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), lastWithNames)
+		options = append(options, kgo.MaxVersions(versions))
 	}
 
 	l = &lanes{source: s, key: key, wakeQuick: make(chan struct{}, 1), wakePoll: make(chan struct{}, 1)}

@@ -17,7 +17,9 @@ type server struct {
 	results chan string
 }
 
-func newServer() *server { return &server{answers: make(chan struct{}), results: make(chan string, 10)} }
+func newServer() *server {
+	return &server{answers: make(chan struct{}), results: make(chan string, 10)}
+}
 
 func (s *server) call(ctx context.Context, key string, input int) {
 	go func() {

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
@@ -122,15 +120,6 @@ func Client(c Config, opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.UnknownTopicRetries(int(max(c.Timeout(), time.Second) / metadataPace)),
 		kgo.DisableClientMetrics(),
 	}, secure, opts)...)
-}
-
-// FetchByName keeps a client to the versions of a fetch that name topics. Later ones need their ids.
-func FetchByName() kgo.Opt {
-	const lastWithNames = 12
-
-	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), lastWithNames)
-	return kgo.MaxVersions(versions)
 }
 
 // metadataPace is how often a client looks for a new leader or a new topic.
