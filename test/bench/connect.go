@@ -18,8 +18,7 @@ const (
 	connectName    = "orders"
 )
 
-// mirrorProperties give Kafka Connect less to do than mqb. MirrorMaker doesn't parse payloads, so it
-// filters by a header and renames only the topic. A standalone worker has no transactions. With the
+// mirrorProperties copy a topic to source.TOPIC. A standalone worker has no transactions. With the
 // larger batches, it needs a sixth less CPU time than with its defaults.
 const mirrorProperties = `connector.class=org.apache.kafka.connect.mirror.MirrorSourceConnector
 source.cluster.alias=source
@@ -36,15 +35,19 @@ header.converter=org.apache.kafka.connect.converters.ByteArrayConverter
 producer.override.batch.size=524288
 producer.override.linger.ms=50
 source.consumer.max.poll.records=5000
-predicates=marked
+`
+
+// filterProperties give Kafka Connect less to do than mqb. MirrorMaker doesn't parse payloads, so it
+// filters by a header and renames only the topic.
+const filterProperties = `predicates=marked
 predicates.marked.type=org.apache.kafka.connect.transforms.predicates.HasHeaderKey
-predicates.marked.name=%[3]s
+predicates.marked.name=%s
 transforms=filter,rename
 transforms.filter.type=org.apache.kafka.connect.transforms.Filter
 transforms.filter.predicate=marked
 transforms.rename.type=org.apache.kafka.connect.transforms.RegexRouter
 transforms.rename.regex=.*
-transforms.rename.replacement=%[4]s
+transforms.rename.replacement=%s
 `
 
 func (*kafkaConnect) name() string { return "Kafka Connect " + connectVersion }
@@ -85,7 +88,7 @@ func (c *kafkaConnect) variant(w *work, t task) (v variant, why string, err erro
 			return n >= t.rows, err
 		}
 	case kafkaToKafka:
-		properties = fmt.Sprintf(mirrorProperties, t.kafka, t.topic, filteredHeader, sinkTopic)
+		properties = fmt.Sprintf(mirrorProperties, t.kafka, t.topic) + fmt.Sprintf(filterProperties, filteredHeader, sinkTopic)
 		v.until = outputComplete(t)
 	case kafkaProjected:
 		return variant{}, "its file connector treats lines as text, so it cannot select fields", nil
@@ -93,9 +96,16 @@ func (c *kafkaConnect) variant(w *work, t task) (v variant, why string, err erro
 		return variant{}, "its file connectors only copy lines to and from Kafka", nil
 	}
 
-	connector, err := w.writeSpec("connect-"+t.kind.String(), "name="+connectName+"\ntasks.max=1\n"+properties)
+	args, err := c.javaArgs(w, t.kafka, "tasks.max=1\n"+properties)
+	v.bin, v.args = "java", func() []string { return args }
+	return v, "", err
+}
+
+// javaArgs returns the arguments of a worker that runs one connector.
+func (c *kafkaConnect) javaArgs(w *work, broker, properties string) ([]string, error) {
+	connector, err := w.writeSpec("connect-connector", "name="+connectName+"\n"+properties)
 	if err != nil {
-		return v, "", err
+		return nil, err
 	}
 
 	// The offsets are in the output directory, which is emptied before each run.
@@ -105,10 +115,7 @@ value.converter=org.apache.kafka.connect.storage.StringConverter
 offset.storage.file.filename=%s
 listeners=http://127.0.0.1:0
 plugin.discovery=service_load
-`, t.kafka, filepath.Join(w.filePath("out"), "connect.offsets")))
-	v.bin = "java"
-	v.args = func() []string {
-		return []string{"-Xmx1g", "-cp", filepath.Join(c.lib, "*"), "org.apache.kafka.connect.cli.ConnectStandalone", worker, connector}
-	}
-	return v, "", err
+`, broker, filepath.Join(w.filePath("out"), "connect.offsets")))
+
+	return []string{"-Xmx1g", "-cp", filepath.Join(c.lib, "*"), "org.apache.kafka.connect.cli.ConnectStandalone", worker, connector}, err
 }

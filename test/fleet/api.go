@@ -48,6 +48,16 @@ func (f *Fleet) list(ctx context.Context, subject string) ([]byte, error) {
 	return f.Ctl(ctx, subject, "-o", "json")
 }
 
+// Get returns the answer of a running node to a request such as /metrics.
+func (f *Fleet) Get(ctx context.Context, path string) ([]byte, error) {
+	addr, err := f.runningAddr()
+	if err != nil {
+		return nil, err
+	}
+
+	return fetch(ctx, "http://"+addr+path)
+}
+
 func fetch(ctx context.Context, url string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
