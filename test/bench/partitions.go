@@ -45,11 +45,11 @@ type partitionLoad struct {
 }
 
 func partitionJobs() []partitionJob {
-	return []partitionJob{
+	return append([]partitionJob{
 		{"partitions-kafka-postgres", manyPartitions, 8, kafkaLoad((*work).newTableOutput)},
 		{"partitions-kafka-kafka", manyPartitions, 35, kafkaLoad((*work).newTopicOutput)},
 		{"partitions-routes", 300, 0, (*work).kafkaRoutes},
-	}
+	}, inputJobs()...)
 }
 
 func partitionJobNames() string {

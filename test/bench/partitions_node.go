@@ -25,6 +25,8 @@ const stallTimeout = 2 * time.Minute
 type watchedNode struct {
 	*fleet.Fleet
 	pid int
+	// frozenRevision is the revision of a node that can't answer, or 0.
+	frozenRevision int64
 }
 
 func (w *work) startWatchedNode(ctx context.Context) (*watchedNode, error) {
@@ -43,7 +45,7 @@ func (w *work) startWatchedNode(ctx context.Context) (*watchedNode, error) {
 		return nil, fmt.Errorf("%w\n%s", err, nodes.Log("n1"))
 	}
 
-	return &watchedNode{nodes, nodes.Pid("n1")}, nil
+	return &watchedNode{Fleet: nodes, pid: nodes.Pid("n1")}, nil
 }
 
 // withLog adds the end of the node's log to an error.
@@ -106,6 +108,10 @@ func (n *watchedNode) scrape(ctx context.Context) (metrics nodeMetrics, err erro
 
 // revision counts the transactions that have changed the coordinator. Only a backup shows that.
 func (n *watchedNode) revision(ctx context.Context) (int64, error) {
+	if n.frozenRevision != 0 {
+		return n.frozenRevision, nil
+	}
+
 	backup, err := n.Get(ctx, "/v1/backup")
 	if err != nil {
 		return 0, err
