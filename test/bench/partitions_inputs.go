@@ -65,7 +65,8 @@ func startMongoQueue(p *program) endpoints {
 
 // startTable returns the URL of a new server, and an endpoint for its table without the last brace.
 func startTable(p *program, columns string) (url, table string) {
-	url = harness.StartPostgres(p).URL("postgres")
+	// A snapshot opens two connections for each range.
+	url = harness.StartPostgres(p, "max_connections=200").URL("postgres")
 	harness.PostgresExec(p, url, "CREATE TABLE notes "+columns)
 	return url, fmt.Sprintf("sqlx: {url: %q, table: notes", url)
 }
