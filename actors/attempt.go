@@ -50,9 +50,8 @@ type attempt struct {
 	previousEnd string
 	retry       retryState
 
-	drain           chan struct{} // closed to request a soft stop
-	drainOnce       sync.Once
-	pipelineStarted atomic.Bool // the pipeline runs, and handles drain itself
+	drain           wait.Lifetime // ends to request a soft stop
+	pipelineStarted atomic.Bool   // the pipeline runs, and handles drain itself
 
 	acquireSent     bool         // an acquire request was sent
 	owned           *lease.Owned // set once acquired
@@ -95,15 +94,15 @@ func (o *outcome) isFailure() bool {
 	return !isNotAssigned(o.err)
 }
 
-func (a *attempt) softStop() { a.drainOnce.Do(func() { close(a.drain) }) }
+func (a *attempt) softStop() { a.drain.End() }
 
 func (a *attempt) draining() bool {
-	return wait.IsClosed(a.drain)
+	return a.drain.Err() != nil
 }
 
 // runToEnd runs the attempt, settles the ownership and returns the outcome.
 func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
-	leave, ok := a.node.enterPartition(ctx, a.view.key, a.drain)
+	leave, ok := a.node.enterPartition(ctx, a.view.key, a.drain.Done())
 	if !ok {
 		return outcome{class: connectors.ClassStopped, err: context.Canceled, keyKept: a.maybeOwned}
 	}
@@ -152,15 +151,11 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 	// database that doesn't respond.
 	opening, stopOpening := context.WithCancel(ctx)
 	defer stopOpening()
-	go func() {
-		select {
-		case <-a.drain:
-			if !a.pipelineStarted.Load() {
-				stopOpening()
-			}
-		case <-opening.Done():
+	defer context.AfterFunc(a.drain, func() {
+		if !a.pipelineStarted.Load() {
+			stopOpening()
 		}
-	}()
+	})()
 	gate := func() error { return a.node.cfg.Session.GateOf(a.owned.Session) }
 	go a.watchGate(ctx, gate, cancel)
 
@@ -247,7 +242,7 @@ func (a *attempt) waitFor(ctx context.Context, c <-chan struct{}) error {
 	select {
 	case <-c:
 		return nil
-	case <-a.drain:
+	case <-a.drain.Done():
 		return context.Canceled
 	case <-ctx.Done():
 		return ctx.Err()
@@ -281,7 +276,7 @@ func (a *attempt) waitForRelease(ctx context.Context) error {
 					return nil
 				}
 			}
-		case <-a.drain:
+		case <-a.drain.Done():
 			return context.Canceled
 		case <-ctx.Done():
 			return ctx.Err()
@@ -355,7 +350,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
-		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain}
+		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain.Done(), Draining: a.drain}
 	if err := a.loadAside(opening, rt, &run, hasPromise); err != nil {
 		return err
 	}

@@ -119,7 +119,7 @@ func (a *partitionActor) startAttempt() {
 	a.view.setRouteRevision(0)
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
 		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry,
-		drain: make(chan struct{})}
+		drain: wait.NewLifetime()}
 	ctx := a.newContext()
 	cancel := a.run.cancel
 	a.run.attempt = at

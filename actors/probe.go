@@ -42,7 +42,7 @@ func (a *attempt) probe(ctx context.Context) error {
 	defer cancel()
 	go func() {
 		select {
-		case <-a.drain:
+		case <-a.drain.Done():
 			cancel()
 		case <-ctx.Done():
 		}

@@ -73,7 +73,7 @@ func (a *attempt) acquireInTurn(ctx context.Context, request lease.AcquireReques
 
 	select {
 	case a.node.acquiring <- struct{}{}:
-	case <-a.drain:
+	case <-a.drain.Done():
 		return lease.Owned{}, context.Canceled
 	case <-ctx.Done():
 		return lease.Owned{}, ctx.Err()

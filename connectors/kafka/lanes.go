@@ -26,9 +26,13 @@ const (
 	restPerPartition = 20 * time.Microsecond
 
 	// quickBytes bounds the response for partitions that are behind. Their readers have acquired its memory.
-	quickBytes = 8 << 20
+	quickBytes = 3 << 20
 	// pollBytes bounds the response for partitions at their end.
 	pollBytes = 1 << 20
+	// maxPinned is how many times its own size a reader's part of a response may keep alive. A smaller part is copied.
+	maxPinned = 4
+	// partitionHeaderBytes is about what a response has for a partition without records.
+	partitionHeaderBytes = 40
 )
 
 // ask is the wish of one reader for the records at an offset. It gets one answer, so a run never sees what was
@@ -321,16 +325,17 @@ func sendFetch(ctx context.Context, client *kgo.Client, request *kmsg.FetchReque
 }
 
 func (l *lanes) deliverAll(asks []*ask, response *kmsg.FetchResponse) (answered int) {
-	found := map[int32]*kmsg.FetchResponseTopicPartition{}
+	found, total := map[int32]*kmsg.FetchResponseTopicPartition{}, 0
 	for _, topic := range response.Topics {
 		for i := range topic.Partitions {
 			found[topic.Partitions[i].Partition] = &topic.Partitions[i]
+			total += len(topic.Partitions[i].RecordBatches) + partitionHeaderBytes
 		}
 	}
 
 	for _, a := range asks {
 		if got := found[a.partition]; got != nil && l.isNews(a, got) {
-			l.deliver(a, newAnswer(a, got, len(found) > 1))
+			l.deliver(a, newAnswer(a, got, len(got.RecordBatches) < total/maxPinned))
 			answered++
 		}
 	}
@@ -343,9 +348,9 @@ func (l *lanes) isNews(a *ask, got *kmsg.FetchResponseTopicPartition) bool {
 	return got.ErrorCode != 0 || len(got.RecordBatches) > 0 || a.isAtEnd != (a.wanted.offset >= l.source.readableEnd(got))
 }
 
-// newAnswer copies the records out of a shared response, all of which a slow reader would keep alive. If there is no
+// newAnswer copies the records out of a much larger response, all of which a slow reader would keep alive. If there is no
 // memory for records that a poll has found, the reader learns only that it is behind.
-func newAnswer(a *ask, got *kmsg.FetchResponseTopicPartition, isShared bool) answer {
+func newAnswer(a *ask, got *kmsg.FetchResponseTopicPartition, isSmallPart bool) answer {
 	result := answer{FetchResponseTopicPartition: *got}
 	hasRoom := len(got.RecordBatches) > 0
 	if hasRoom && a.isAtEnd {
@@ -355,7 +360,7 @@ func newAnswer(a *ask, got *kmsg.FetchResponseTopicPartition, isShared bool) ans
 	switch {
 	case !hasRoom:
 		result.RecordBatches = nil
-	case isShared:
+	case isSmallPart:
 		result.RecordBatches, result.isCopy = append(message.Grow[byte](a.budget, nil, len(got.RecordBatches)), got.RecordBatches...), true
 	}
 

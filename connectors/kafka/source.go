@@ -37,9 +37,12 @@ type source struct {
 	wasListed atomic.Bool
 }
 
+// maxCommitRest bounds the pause between two commits to the group, which only tools read.
+const maxCommitRest = 500 * time.Millisecond
+
 func newSource(config *Config, spec *route.Spec) (*source, error) {
 	s := &source{lanes: map[laneKey]*lanes{}}
-	s.offsets.commits.Rest = func() time.Duration { return wait.Rest(int(s.partitionCount.Load())) }
+	s.offsets.commits.Rest = func() time.Duration { return min(4*wait.Rest(int(s.partitionCount.Load())), maxCommitRest) }
 	return s, s.init(config, spec, route.Input)
 }
 

@@ -17,8 +17,8 @@ import (
 
 const (
 	// maxSessions is how many transactional ids the runs of a route share on a node. Runs whose records got stuck have as
-	// many again.
-	maxSessions = 8
+	// many again. Each session has up to three connections to a broker.
+	maxSessions = 6
 	// transactionTimeout is how long the brokers keep an open transaction. Until then, readers of
 	// committed records don't see what came after it. The next owner of the partition ends it
 	// earlier.
