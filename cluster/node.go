@@ -362,7 +362,7 @@ func (n *Node) putNode(ctx context.Context, id lease.LeaseID) error {
 	n.mu.Lock()
 	self := lease.Node{
 		Name: n.cfg.Name, Instance: n.cfg.Instance, Address: n.cfg.Address, Version: n.cfg.Version,
-		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving, Types: n.scheduler.types,
+		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving, Types: n.scheduler.types, ReadsPages: true,
 	}
 	n.mu.Unlock()
 	res, err := n.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.ModRevisionIs(key, rev)}, []lease.Op{lease.PutLeased(key, lease.Encode(self), id)})

@@ -5,12 +5,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/lease"
 )
 
-// maxStatusBytes limits the size of a status. Transactions of the coordinator are
-// limited to 1.5 MiB.
-const maxStatusBytes = 1 << 20
+const maxStatusBytes = statuses.MaxBytes
 
 // Status is the status of a node.
 type Status struct {

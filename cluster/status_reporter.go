@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
@@ -51,7 +52,7 @@ func (n *Node) Pulses() *lease.PulseWatch { return n.pulses }
 
 // reportStatus keeps the node's status in the coordinator up to date until ctx ends.
 func (n *Node) reportStatus(ctx context.Context, runner Runner) {
-	reporter := statusReporter{node: n, runner: runner, seed: maphash.MakeSeed()}
+	reporter := statusReporter{node: n, runner: runner, seed: maphash.MakeSeed(), members: newTables(n.mirrors, n.keys).nodes}
 	for {
 		changed := n.changed.Changed()
 		_, told := n.scheduler.currentReport()
@@ -68,7 +69,7 @@ func (n *Node) reportStatus(ctx context.Context, runner Runner) {
 			return
 		}
 
-		_ = wait.Sleep(ctx, newsPace.interval(len(reporter.value))-time.Since(reporter.lookedAt))
+		_ = wait.Sleep(ctx, newsPace.interval(reporter.size)-time.Since(reporter.lookedAt))
 		if queue, ok := runner.(startQueue); ok {
 			awaitStarts(ctx, queue.Waiting, func() { reporter.keepPulse(ctx) })
 		}
@@ -77,21 +78,26 @@ func (n *Node) reportStatus(ctx context.Context, runner Runner) {
 
 // statusReporter remembers the last status that was written.
 type statusReporter struct {
-	node   *Node
-	runner Runner
-	seed   maphash.Seed
+	node    *Node
+	runner  Runner
+	seed    maphash.Seed
+	members table[string, lease.Node]
 	// waiting has the failing partitions, as they were before their current retry.
 	waiting  map[plan.Key]lease.PartitionStatus
 	lookedAt time.Time
 
 	session   uint64 // generation of the lease that the status belongs to
 	digest    statusDigest
-	value     []byte
+	value     encodedStatus // zero if it is unknown what the coordinator has
+	size      int           // of the last value that was written
 	writtenAt time.Time
 	currentAt time.Time // when value was last known to be up to date
 	pulsedAt  time.Time
 	load      []byte // as stored with loadLease
 	loadLease lease.LeaseID
+
+	compressor   statuses.Compressor
+	mayHavePages bool
 
 	hasUnsavedTotals bool
 }
@@ -108,6 +114,7 @@ func (r *statusReporter) report(ctx context.Context) time.Duration {
 	status := node.nodeStatus(r.runner)
 	r.hideRetries(status.Partitions)
 	digest := newStatusDigest(r.seed, status)
+	digest.usesPages = statuses.IsLarge(status) && r.allReadPages()
 
 	untilDue := r.untilDue(digest, session)
 	isPulseDue := time.Since(r.pulsedAt) > lease.PulseInterval-lookInterval
@@ -115,8 +122,12 @@ func (r *statusReporter) report(ctx context.Context) time.Duration {
 		return min(untilDue, lookInterval)
 	}
 
-	value := encodeStatus(status)
-	isCurrent := session == r.session && bytes.Equal(value, r.value) && !r.hasUnsavedTotals
+	if session != r.session {
+		r.value = encodedStatus{}
+	}
+
+	value := newEncodedStatus(status, digest.usesPages)
+	isCurrent := value.isEqual(r.value) && !r.hasUnsavedTotals
 	if isCurrent {
 		r.currentAt, r.digest = r.lookedAt, digest
 	}
@@ -130,7 +141,7 @@ func (r *statusReporter) report(ctx context.Context) time.Duration {
 			r.session, r.digest = session, digest
 		}
 	case isPulseDue:
-		err = r.writePulse(ctx, id, lease.Pulse{Behind: time.Since(r.currentAt), Interval: progressPace.interval(len(r.value))})
+		err = r.writePulse(ctx, id, lease.Pulse{Behind: time.Since(r.currentAt), Interval: progressPace.interval(r.size)})
 	}
 
 	if err != nil {
@@ -146,18 +157,18 @@ func (r *statusReporter) untilDue(digest statusDigest, session uint64) time.Dura
 	switch {
 	case session != r.session:
 		return 0 // the stored status has ended with its lease
-	case digest.news != r.digest.news:
+	case digest.news != r.digest.news, digest.usesPages != r.digest.usesPages:
 		pace = newsPace
 	case digest.progress != r.digest.progress, r.hasUnsavedTotals:
 		pace = progressPace
 	}
 
-	return pace.interval(len(r.value)) - time.Since(r.writtenAt)
+	return pace.interval(r.size) - time.Since(r.writtenAt)
 }
 
 // writeStatus saves the totals first, so that they are as new as the status. Thousands of them may take
 // too long, and must not hold up the status: the scheduler reads it. The next call continues with them.
-func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, value []byte) error {
+func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, value encodedStatus) error {
 	if saver, ok := r.runner.(totalsSaver); ok {
 		saving, cancel := context.WithTimeout(ctx, callTimeout/2)
 		defer cancel()
@@ -167,12 +178,23 @@ func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, valu
 		}
 	}
 
-	put := lease.PutLeased(r.node.keys.Status(r.node.cfg.Name), value, id)
-	if err := r.writePulse(ctx, id, lease.Pulse{Interval: progressPace.interval(len(value))}, put); err != nil {
+	batches := splitBySize(r.statusOps(id, value), maxStatusBytes)
+	last := len(batches) - 1
+
+	// A write that fails may have taken effect.
+	r.value, r.mayHavePages = encodedStatus{}, r.mayHavePages || value.pages != nil
+	for _, ops := range batches[:last] {
+		if _, err := r.node.cfg.Coordinator.Txn(ctx, nil, ops); err != nil {
+			return err
+		}
+	}
+
+	if err := r.writePulse(ctx, id, lease.Pulse{Interval: progressPace.interval(value.size())}, batches[last]...); err != nil {
 		return err
 	}
 
-	r.value, r.writtenAt, r.currentAt = value, r.lookedAt, r.lookedAt
+	r.value, r.size, r.mayHavePages = value, value.size(), value.pages != nil
+	r.writtenAt, r.currentAt = r.lookedAt, r.lookedAt
 	return nil
 }
 
@@ -222,7 +244,10 @@ func isRetrying(partition, before lease.PartitionStatus) bool {
 }
 
 // statusDigest has the hashes of the fields that belong to newsPace and to progressPace.
-type statusDigest struct{ news, progress uint64 }
+type statusDigest struct {
+	news, progress uint64
+	usesPages      bool
+}
 
 func newStatusDigest(seed maphash.Seed, status lease.NodeStatus) statusDigest {
 	var news, progress maphash.Hash
@@ -262,7 +287,7 @@ func newStatusDigest(seed maphash.Seed, status lease.NodeStatus) statusDigest {
 		maphash.WriteComparable(&news, listing)
 	}
 
-	return statusDigest{news.Sum64(), progress.Sum64()}
+	return statusDigest{news: news.Sum64(), progress: progress.Sum64()}
 }
 
 func hashProgress(hash *maphash.Hash, partition lease.PartitionStatus) {

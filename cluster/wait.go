@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -92,7 +93,7 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 	}
 
 	// The statuses are read first. So the partitions include all that a listing in them has found.
-	statuses, err := n.readStatuses(ctx)
+	reports, err := n.readStatuses(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -102,7 +103,7 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 
-	progress := routeProgress{name: name, revision: kv.ModRevision, stored: stored, statuses: statuses}
+	progress := routeProgress{name: name, revision: kv.ModRevision, stored: stored, statuses: reports}
 	for _, partition := range partitions {
 		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= kv.CreateRevision {
 			progress.partitions = append(progress.partitions, id)
@@ -121,31 +122,25 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 
 // readStatuses returns the status of each live node. It is empty if the node has not reported yet.
 func (n *Node) readStatuses(ctx context.Context) (map[string]lease.NodeStatus, error) {
-	statuses := map[string]lease.NodeStatus{}
 	nodes, _, err := n.cfg.Coordinator.List(ctx, n.keys.Nodes())
 	if err != nil {
 		return nil, err
 	}
 
-	for _, kv := range nodes {
-		if name, ok := n.keys.SplitName(kv.Key); ok {
-			statuses[name] = lease.NodeStatus{}
-		}
-	}
-
-	reports, _, err := n.cfg.Coordinator.List(ctx, n.keys.Statuses())
+	reports, err := statuses.List(ctx, n.cfg.Coordinator, n.keys, n.cfg.Name)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, kv := range reports {
-		if name, ok := n.keys.SplitName(kv.Key); ok && name != n.cfg.Name {
-			statuses[name], _ = lease.Decode[lease.NodeStatus](kv.Value)
+	for _, kv := range nodes {
+		name, ok := n.keys.SplitName(kv.Key)
+		if _, hasReported := reports[name]; ok && !hasReported {
+			reports[name] = lease.NodeStatus{}
 		}
 	}
 
-	statuses[n.cfg.Name] = n.Status().NodeStatus
-	return statuses, nil
+	reports[n.cfg.Name] = n.Status().NodeStatus
+	return reports, nil
 }
 
 // routeProgress is what the cluster knows about one revision of a route.

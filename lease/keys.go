@@ -174,6 +174,8 @@ type Node struct {
 	Leaving bool `json:"leaving,omitempty"`
 	// Types are the endpoints and middlewares of the node's program. Older releases leave it empty.
 	Types []string `json:"types,omitempty"`
+	// ReadsPages means that the node can read a NodeStatus with Pages. Older releases can't.
+	ReadsPages bool `json:"reads_pages,omitempty"`
 }
 
 // Cordon is an operator's order for a node.
@@ -409,6 +411,8 @@ type NodeStatus struct {
 	Listings []Listing `json:"listings,omitempty"`
 	// Omitted counts partitions that were left out because the status grew too large.
 	Omitted int `json:"omitted,omitempty"`
+	// Pages is the number of further keys that hold Partitions, Unplaced and Idle of a large status.
+	Pages int `json:"pages,omitempty"`
 }
 
 // Encode encodes a value of this file for the coordinator.

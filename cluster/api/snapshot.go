@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/actors/aside"
+	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -49,7 +50,7 @@ func Read(ctx context.Context, c lease.Coordinator, k lease.Keys) (*Snapshot, er
 	load("cordons", func() (e error) { s.Cordons, e = listByName[lease.Cordon](ctx, c, k, k.Cordons()); return })
 	load("pins", func() (e error) { s.Pins, e = listByPartition[lease.Pin](ctx, c, k, k.Pins()); return })
 	load("routes", func() (e error) { s.Routes, e = listByName[lease.Route](ctx, c, k, k.Routes()); return })
-	load("statuses", func() (e error) { s.Statuses, e = listByName[lease.NodeStatus](ctx, c, k, k.Statuses()); return })
+	load("statuses", func() (e error) { s.Statuses, e = statuses.List(ctx, c, k); return })
 	load("pulses", func() (e error) { s.pulses, e = listPulses(ctx, c, k); return })
 	load("loads", func() (e error) { s.loads, e = listByName[lease.Load](ctx, c, k, k.Loads()); return })
 	// After the statuses and pulses, for Snapshot.savesNoTotals.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/cluster/dlq"
+	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -58,9 +58,8 @@ func (c *Catalog) getRetryable(ctx context.Context, name string) (Entry, error) 
 
 // blockedPartitions returns the partitions that have stopped at a bad record, in order.
 func (c *Catalog) blockedPartitions(ctx context.Context, name string) (blocked []string, err error) {
-	kvs, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Statuses())
-	for _, kv := range kvs {
-		status, _ := lease.Decode[lease.NodeStatus](kv.Value)
+	reports, err := statuses.List(ctx, c.cfg.Coordinator, c.cfg.Keys)
+	for _, status := range reports {
 		for _, p := range status.Partitions {
 			if p.Route == name && p.Cause.Kind == cause.BadRecord {
 				blocked = append(blocked, p.Partition)

@@ -185,7 +185,7 @@ type interruptedRead struct {
 }
 
 func (c interruptedRead) List(ctx context.Context, prefix string) ([]lease.KV, int64, error) {
-	if prefix == c.prefix {
+	if strings.HasPrefix(c.prefix, prefix) {
 		defer c.after()
 	}
 
