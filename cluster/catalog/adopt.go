@@ -76,10 +76,9 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 			return nil
 		}
 
-		for i, cl := range found {
-			if err := c.adoptRecord(ctx, cl.store, entry, uid, cl); err != nil {
-				return fmt.Errorf("%w; adopted %d of %d records (run the command again for the rest)", err, i, len(found))
-			}
+		adopted, err := forEachClaim(found, func(_ int, cl claim) error { return c.adoptRecord(ctx, cl.store, entry, uid, cl) })
+		if err != nil {
+			return fmt.Errorf("%w; adopted %d of %d records (run the command again for the rest)", err, adopted, len(found))
 		}
 
 		if len(found) == 0 {
@@ -349,15 +348,15 @@ func (c *Catalog) moveRecords(ctx context.Context, entry Entry, def, spec defini
 		return out, nil
 	}
 
-	var ops []lease.Op
-	for _, cl := range claims {
+	ops := make([]lease.Op, len(claims))
+	_, err = forEachClaim(claims, func(i int, cl claim) error {
 		rec, err := c.moveRecord(ctx, entry, from, to, cl)
-		if err != nil {
-			return nil, err
-		}
-
-		ops = append(ops, lease.Put(c.cfg.Keys.Claimed(entry.Route.UID, cl.Partition, cl.Leg),
-			lease.Encode(lease.Claimed{Store: to.Identity(), Epoch: rec.Epoch, Version: rec.Version})))
+		ops[i] = lease.Put(c.cfg.Keys.Claimed(entry.Route.UID, cl.Partition, cl.Leg),
+			lease.Encode(lease.Claimed{Store: to.Identity(), Epoch: rec.Epoch, Version: rec.Version}))
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 
 	next := entry.Route

@@ -272,60 +272,60 @@ func recordsOf(entry Entry, all []Checkpoint, partition string) ([]Checkpoint, e
 // after this step does not undo the reset. The second step fences runs of the old
 // series.
 //
-// store belongs to the new generation. The claimed marks change in the same transaction
-// as the route, so that no claim finds a mark of the old store.
+// store belongs to the new generation. The claimed marks are deleted in the same transaction
+// as the route is written, so that no claim finds a mark of the old store. Until its first claim,
+// which writes a mark, a partition of the new series has no position that a mark could protect.
 func (c *Catalog) startSeries(ctx context.Context, store checkpoint.Store, entry Entry, next lease.Route) error {
-	keys := c.cfg.Keys
-	found, err := c.listRecords(ctx, store, next.UID)
+	claims, err := c.listSeriesRecords(ctx, store, entry)
 	if err != nil {
 		return err
 	}
 
-	byMark := map[string]Checkpoint{}
-	for _, cp := range found {
-		byMark[keys.Claimed(next.UID, cp.Partition, cp.Leg)] = cp
+	key := c.cfg.Keys.Route(entry.Name)
+	res, err := c.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.ModRevisionIs(key, entry.Revision)},
+		[]lease.Op{lease.Put(key, lease.Encode(next)), lease.DeletePrefix(c.cfg.Keys.ClaimedBy(next.UID))})
+	if err == nil && !res.Succeeded {
+		err = ErrContended
 	}
 
-	marks, _, err := c.cfg.Coordinator.List(ctx, keys.ClaimedBy(next.UID))
 	if err != nil {
-		return fmt.Errorf("route %s: list claims: %w", entry.Name, err)
-	}
-
-	after := Entry{Name: entry.Name, Route: next}
-	ops := []lease.Op{lease.Put(keys.Route(entry.Name), lease.Encode(next))}
-	for _, kv := range marks {
-		if cp, ok := c.parseMark(next.UID, kv.Key); ok && cp.Leg != route.LegOut {
-			// One of several outputs may have its own store. Its next claim starts the new series there.
-			ops = append(ops, lease.Delete(kv.Key))
-			continue
-		}
-
-		cp, exists := byMark[kv.Key]
-		if !exists {
-			// The record was claimed, but is not in this store. Either the store
-			// changed or the record is lost. The mark needs a record.
-			if cp, err = c.createRecord(ctx, store, after, kv.Key); err != nil {
-				return err
-			}
-		}
-
-		ops = append(ops, lease.Put(kv.Key, lease.Encode(lease.Claimed{
-			Store: store.Identity(), Epoch: cp.Record.Epoch, Version: cp.Record.Version,
-		})))
-	}
-
-	if err := c.writeIf(ctx, keys.Route(entry.Name), entry.Revision, ops...); err != nil {
 		return fmt.Errorf("reset route %s: %w", entry.Name, err)
 	}
 
-	for _, cp := range found {
-		err := c.rewindRecord(ctx, store, after, cp, func(now checkpoint.Record) bool { return now.Series == next.Series })
-		if err != nil {
-			return fmt.Errorf("%w; the reset is incomplete (run the command again)", err)
-		}
+	after := Entry{Name: entry.Name, Route: next, Revision: res.Revision}
+	if _, err := forEachClaim(claims, func(_ int, cl claim) error { return c.rewindRecord(ctx, after, cl) }); err != nil {
+		return fmt.Errorf("%w; the reset is incomplete (run the command again)", err)
 	}
 
 	return nil
+}
+
+// listSeriesRecords returns the records of a route in store, and those that were claimed but are missing there.
+// Either the store has changed, or they are lost.
+func (c *Catalog) listSeriesRecords(ctx context.Context, store checkpoint.Store, entry Entry) (claims []claim, err error) {
+	records, err := c.listRecords(ctx, store, entry.Route.UID)
+	if err != nil {
+		return nil, err
+	}
+
+	marks, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.ClaimedBy(entry.Route.UID))
+	if err != nil {
+		return nil, fmt.Errorf("route %s: list claims: %w", entry.Name, err)
+	}
+
+	exists := map[string]bool{}
+	for _, cp := range records {
+		claims, exists[cp.Key] = append(claims, claim{Checkpoint: cp, store: store, exists: true}), true
+	}
+
+	for _, kv := range marks {
+		// One of several outputs may have its own store. Its next claim starts the new series there.
+		if cp, ok := c.parseMark(entry.Route.UID, kv.Key); ok && cp.Leg == route.LegOut && !exists[cp.Key] {
+			claims = append(claims, claim{Checkpoint: cp, store: store})
+		}
+	}
+
+	return claims, nil
 }
 
 // parseMark returns the place of the record that a claimed mark belongs to.
@@ -341,34 +341,48 @@ func (c *Catalog) parseMark(uid, mark string) (cp Checkpoint, ok bool) {
 	return cp, true
 }
 
-// createRecord creates the missing record of a claimed mark.
-func (c *Catalog) createRecord(ctx context.Context, store checkpoint.Store, entry Entry, mark string) (Checkpoint, error) {
-	cp, ok := c.parseMark(entry.Route.UID, mark)
-	if !ok {
-		return cp, fmt.Errorf("route %s: unexpected key of a claim: %s", entry.Name, mark)
-	}
-
-	rec, err := c.startRecord(ctx, entry, cp.Partition, checkpoint.Record{})
+// createRecord creates a missing record at the start of the input, unless a run is faster.
+func (c *Catalog) createRecord(ctx context.Context, entry Entry, cl claim) error {
+	rec, err := c.startRecord(ctx, entry, cl.Partition, checkpoint.Record{})
 	if err != nil {
-		return cp, err
+		return err
 	}
 
-	if err := store.Swap(ctx, cp.Key, 0, rec); err != nil {
-		return cp, fmt.Errorf("route %s partition %s: create the checkpoint: %w", entry.Name, cp.Partition, err)
+	if err := cl.store.Swap(ctx, cl.Key, 0, rec); err != nil && !errors.Is(err, checkpoint.ErrConflict) {
+		return fmt.Errorf("route %s partition %s: create the checkpoint: %w", entry.Name, cl.Partition, err)
 	}
 
-	cp.Record = rec
-	return cp, nil
+	return nil
 }
 
-// rewindRecord replaces a record with one at the start of the input. Its new epoch
-// fences the current run. It stops if done returns true, because another writer has
-// already reset the record.
-func (c *Catalog) rewindRecord(ctx context.Context, store checkpoint.Store, entry Entry, cp Checkpoint, done func(now checkpoint.Record) bool) error {
-	_, err := c.replaceRecord(ctx, store, entry, cp, done, func(old checkpoint.Record) (checkpoint.Record, error) {
-		return c.startRecord(ctx, entry, cp.Partition, old)
+// rewindRecord replaces a record with one at the start of the input, and writes its claimed mark. Its new epoch
+// fences the current run. It keeps a record that a run of the new series or a later reset has written.
+func (c *Catalog) rewindRecord(ctx context.Context, entry Entry, cl claim) error {
+	if !cl.exists {
+		if err := c.createRecord(ctx, entry, cl); err != nil {
+			return err
+		}
+	}
+
+	isReset := func(now checkpoint.Record) bool {
+		return now.Series == entry.Route.Series || now.Series != cl.Record.Series && now.Generation > entry.Route.Generation
+	}
+	rec, err := c.replaceRecord(ctx, cl.store, entry, cl.Checkpoint, isReset, func(old checkpoint.Record) (checkpoint.Record, error) {
+		return c.startRecord(ctx, entry, cl.Partition, old)
 	})
-	return err
+	if err != nil || cl.Leg != route.LegOut {
+		return err
+	}
+
+	// A run may have written a newer mark, and a later version of the route may have another store.
+	key := c.cfg.Keys.Claimed(entry.Route.UID, cl.Partition, cl.Leg)
+	_, err = c.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.Absent(key), lease.ModRevisionIs(c.cfg.Keys.Route(entry.Name), entry.Revision)},
+		[]lease.Op{lease.Put(key, lease.Encode(lease.Claimed{Store: cl.store.Identity(), Epoch: rec.Epoch, Version: rec.Version}))})
+	if err != nil {
+		return fmt.Errorf("route %s partition %s: write the claimed mark: %w", entry.Name, cl.Partition, err)
+	}
+
+	return nil
 }
 
 // replaceRecord replaces the current record with the result of next and returns it. It
