@@ -44,11 +44,16 @@ import (
 	"github.com/mqbridge/mqb/lease/kv"
 )
 
+// maxOpenTxns is how many transactions are sent at a time. etcd answers a read only after the writes that it has
+// accepted before. If thousands of partitions stopped at once, their writes would make etcd seem unavailable.
+const maxOpenTxns = 128
+
 // Coordinator is a connection to an etcd cluster. Safe for concurrent use.
 type Coordinator struct {
 	options   Options
 	members   []*member // in the order of options.Endpoints
 	preferred atomic.Pointer[member]
+	txnSlots  chan struct{} // see maxOpenTxns
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -80,7 +85,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 		o.WatchBytes = defaultWatchBytes
 	}
 
-	c := &Coordinator{options: o}
+	c := &Coordinator{options: o, txnSlots: make(chan struct{}, maxOpenTxns)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, endpoint := range o.Endpoints {
 		m, err := newMember(c.ctx, endpoint, &c.options)
@@ -189,6 +194,13 @@ func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []l
 
 	if err := kv.Check(compares, ops); err != nil {
 		return lease.Result{}, err
+	}
+
+	select {
+	case c.txnSlots <- struct{}{}:
+		defer func() { <-c.txnSlots }()
+	case <-ctx.Done():
+		return lease.Result{}, c.checkOpen(ctx, "txn")
 	}
 
 	ifs, thens := lists.Map(compares, c.toCompare), lists.Map(ops, c.toOp)
