@@ -5,12 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -192,14 +196,30 @@ func (c *Catalog) stopRuns(ctx context.Context, name string) error {
 		return err
 	}
 
-	return retryWithin(ctx, intakeStopTimeout, func() error {
+	left, err := c.awaitNoOwners(ctx, name)
+	if err == nil && left > 0 {
+		err = fmt.Errorf("%s did not stop", wording.Count(left, "partition"))
+	}
+
+	return err
+}
+
+// awaitNoOwners waits until the partitions of a route have no owners, and returns how many still have one. Thousands
+// take long to stop, so it gives up only if none has stopped for intakeStopTimeout.
+func (c *Catalog) awaitNoOwners(ctx context.Context, name string) (int, error) {
+	left := math.MaxInt
+	for progressAt := time.Now(); ; {
+		began := time.Now()
 		owners, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Owners(name))
-		if err == nil && len(owners) > 0 {
-			return errors.New("its partitions have not stopped yet")
+		if err == nil && len(owners) < left {
+			left, progressAt = len(owners), time.Now()
 		}
 
-		return err
-	})
+		// A long list is costly for the coordinator, so the pause grows with it.
+		if left == 0 || time.Since(progressAt) > intakeStopTimeout || wait.Sleep(ctx, max(outboxPollInterval, time.Since(began))) != nil {
+			return left, err
+		}
+	}
 }
 
 // hasPosition reads the records only if a connector could ask.

@@ -210,3 +210,34 @@ func TestPanicOfAStoreReachesTheCaller(t *testing.T) {
 	}()
 	_, _ = fixture.Reset(t.Context(), "r", "")
 }
+
+func TestPurgeWaitsWhilePartitionsAreStopping(t *testing.T) {
+	for name, test := range map[string]struct {
+		hanging int
+		want    string
+	}{
+		"all stop": {want: "<nil>"},
+		"two hang": {hanging: 2, want: "paused, but not deleted: 2 partitions did not stop"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				fixture := newFixture(t)
+				fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
+				for i := range 10 {
+					owner := fixture.keys.Owner("r", fmt.Sprint(i))
+					putKey(t, fixture.c, owner, "{}")
+					if i >= test.hanging {
+						defer time.AfterFunc(time.Duration(i)*intakeStopTimeout/4, func() {
+							_, _ = fixture.c.Txn(t.Context(), nil, []lease.Op{lease.Delete(owner)})
+						}).Stop()
+					}
+				}
+
+				if _, err := fixture.Purge(t.Context(), "r", false); !strings.Contains(fmt.Sprint(err), test.want) {
+					t.Errorf("got %v, want %s", err, test.want)
+				}
+			})
+		})
+	}
+}

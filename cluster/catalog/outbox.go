@@ -298,14 +298,11 @@ func (c *Catalog) stopDrained(ctx context.Context, entry Entry, spec *route.Spec
 		return resume, err
 	}
 
-	err = retryWithin(ctx, intakeStopTimeout, func() error {
-		owners, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Owners(entry.Name))
-		if err == nil && len(owners) > 0 {
-			return &Refusal{Route: entry.Name, Reason: "it still writes to its outbox", Hint: hint}
-		}
+	left, err := c.awaitNoOwners(ctx, entry.Name)
+	if err == nil && left > 0 {
+		err = &Refusal{Route: entry.Name, Reason: "it still writes to its outbox", Hint: hint}
+	}
 
-		return err
-	})
 	if err != nil {
 		return resume, err
 	}
