@@ -37,9 +37,7 @@ func serveDLQ[Request, Answer any](s *Server, call func(*dlq.Queue, context.Cont
 			}
 			defer queue.Close()
 
-			// At the read deadline, the server would take the client for gone.
-			deadlines, end := http.NewResponseController(w), time.Now().Add(DLQTimeout+writeTimeout)
-			_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
+			extendDeadlines(w, DLQTimeout)
 
 			answer, err := call(queue, ctx, req)
 			auditLetters(r, answer)

@@ -59,3 +59,27 @@ func TestASlowRequestEndsOnlyIfTheCoordinatorIsAway(t *testing.T) {
 		})
 	}
 }
+
+func TestCallsThatChangeEachPartitionHaveMoreTime(t *testing.T) {
+	for call, hasTime := range map[string]bool{
+		"/v1/routes/r/checkpoints/reset": true,
+		"/v1/routes/r/checkpoints/set":   true,
+		"/v1/routes/r/checkpoints/adopt": true,
+		"/v1/routes/r/purge":             true,
+		"/v1/routes/r/rollback":          true,
+		"/v1/apply?position=earliest":    true,
+		"/v1/apply":                      false,
+		"/v1/routes/purge/pause":         false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			handler := New(Config{Coordinator: &slowCoordinator{}, Log: slog.New(slog.DiscardHandler)}).handleJSON(func(r *http.Request) (any, error) {
+				return nil, wait.Sleep(r.Context(), 5*time.Minute)
+			})
+			answer := httptest.NewRecorder()
+			handler(answer, httptest.NewRequestWithContext(t.Context(), http.MethodPost, call, nil))
+			if (answer.Code == http.StatusOK) != hasTime {
+				t.Errorf("%s: %d %s", call, answer.Code, answer.Body)
+			}
+		})
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
+	"github.com/mqbridge/mqb/cluster/internal/slowcall"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -281,7 +282,13 @@ func (s *Server) serveReadyz(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		timeout := requestTimeout
+		if slowcall.Is(r) {
+			timeout = slowcall.Timeout
+			extendDeadlines(w, timeout)
+		}
+
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		if s.maySeeRecords(r) {
 			ctx = withFullText(ctx)
@@ -303,6 +310,12 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 			writeJSON(w, http.StatusOK, v)
 		}
 	}
+}
+
+// extendDeadlines lets a request take this long. At the read deadline, the server would take the client for gone.
+func extendDeadlines(w http.ResponseWriter, timeout time.Duration) {
+	deadlines, end := http.NewResponseController(w), time.Now().Add(timeout+writeTimeout)
+	_, _ = deadlines.SetReadDeadline(end), deadlines.SetWriteDeadline(end)
 }
 
 // withBody decodes the JSON body of a request for its handler.

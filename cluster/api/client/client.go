@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/internal/slowcall"
 	"github.com/mqbridge/mqb/internal/auth"
 	"github.com/mqbridge/mqb/internal/limit"
 )
@@ -143,7 +144,12 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 		req.Header.Set("Content-Type", "application/json")
 	}
 
-	resp, err := c.http.Do(req)
+	connection := *c.http
+	if slowcall.Is(req) && connection.Timeout > 0 {
+		connection.Timeout += slowcall.Timeout // the node gives up first
+	}
+
+	resp, err := connection.Do(req)
 	if err != nil {
 		return c.connectionError(err)
 	}
