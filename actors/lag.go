@@ -415,14 +415,22 @@ func (t lagTarget) currentRecord() *checkpoint.Record {
 	return t.view.stats.Record()
 }
 
-// loadPositions reads positions from the route's store.
+// loadPositions reads positions from the route's store, the oldest first. If the time is too short for all
+// of them, the next measurement continues.
 func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
+	slices.SortStableFunc(list, func(a, b lagTarget) int {
+		return m.stored[a.partition.ID].loaded.Compare(m.stored[b.partition.ID].loaded)
+	})
+
 	// If the store doesn't answer, ask again after positionMaxAge, not at each measurement.
-	for _, target := range list {
-		last := m.stored[target.partition.ID]
-		last.state, last.loaded = target.state, time.Now()
-		m.stored[target.partition.ID] = last
-	}
+	postponed := list
+	defer func() {
+		for _, target := range postponed {
+			last := m.stored[target.partition.ID]
+			last.state, last.loaded = target.state, time.Now()
+			m.stored[target.partition.ID] = last
+		}
+	}()
 
 	cfg := &m.meters.node.cfg
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout/2)
@@ -443,6 +451,7 @@ func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
 		}
 
 		m.stored[id] = storedPosition{position: rec.Position, known: true, state: target.state, loaded: time.Now()}
+		postponed = nil
 	}
 
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -102,6 +103,51 @@ func TestLagForgetsAPositionFromBeforeARun(t *testing.T) {
 		_, from := meter.findPositions(t.Context(), []lagTarget{paused})
 		if len(from) != 1 || positionText(from[0].Position) != test.want {
 			t.Errorf("%s: measured from %+v, want %q", name, from, test.want)
+		}
+	}
+}
+
+// tiringCoordinator fails after a number of reads, like a store when the time of a measurement is up.
+type tiringCoordinator struct {
+	lease.Coordinator
+	readsLeft int
+}
+
+func (c *tiringCoordinator) Get(ctx context.Context, key string) (*lease.KV, int64, error) {
+	if c.readsLeft--; c.readsLeft < 0 {
+		return nil, 0, context.DeadlineExceeded
+	}
+
+	return c.Coordinator.Get(ctx, key)
+}
+
+// Hazard: each round reads the same first positions, so the lag of the others is never known.
+func TestLagReachesAllPartitionsIfOneMeasurementIsTooShort(t *testing.T) {
+	b := setup(t, Timing{})
+	b.route("r", 1, "")
+	var paused []lagTarget
+	for i := range 10 {
+		paused = append(paused, lagTarget{partition: lease.Partition{ID: strconv.Itoa(i)}, state: lease.StatePaused})
+	}
+
+	for name, age := range map[string]time.Duration{"quick rounds": 0, "slow rounds": 2 * positionMaxAge} {
+		store := &tiringCoordinator{Coordinator: b.node.cfg.Coordinator}
+		node := &Node{cfg: b.node.cfg}
+		node.cfg.Coordinator = store
+		meter := &lagMeter{meters: &lagMeters{node: node}, route: b.routes["r"], stored: map[string]storedPosition{}}
+
+		var known []lagTarget
+		for range 3 {
+			store.readsLeft = 4
+			known, _ = meter.findPositions(t.Context(), paused)
+			for id, position := range meter.stored {
+				position.loaded = position.loaded.Add(-age)
+				meter.stored[id] = position
+			}
+		}
+
+		if len(known) != len(paused) {
+			t.Errorf("%s: %d of %d positions are known", name, len(known), len(paused))
 		}
 	}
 }
