@@ -47,10 +47,24 @@ func DrainCommand(c *cli.App) *cobra.Command {
 // drainInterval is shorter than watchInterval, since scripts wait for the command.
 const drainInterval = 100 * time.Millisecond
 
+// pollGently runs a loop until ctx ends. With thousands of partitions each answer is costly for the node, and would
+// delay the work that the command waits for. So a slow round is followed by a longer pause.
+func pollGently(ctx context.Context) func(yield func() bool) {
+	const pauseFactor, maxPause = 4, 3 * time.Second
+
+	return func(yield func() bool) {
+		for began := time.Now(); yield(); began = time.Now() {
+			if wait.Sleep(ctx, min(max(pauseFactor*time.Since(began), drainInterval), maxPause)) != nil {
+				return
+			}
+		}
+	}
+}
+
 // waitDrained waits until the node holds no partition, and prints the progress.
 func waitDrained(ctx context.Context, c *cli.App, cl *client.Client, node string, timeout time.Duration) error {
 	left := -1
-	for range wait.Poll(ctx, drainInterval) {
+	for range pollGently(ctx) {
 		v, err := cl.Nodes(ctx)
 		if err == nil {
 			held, draining := 0, false

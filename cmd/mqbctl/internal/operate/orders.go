@@ -15,7 +15,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -151,7 +150,7 @@ func waitUntil(ctx context.Context, c *cli.App, timeout time.Duration, what func
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	last := errors.New("no answer yet")
-	for range wait.Poll(ctx, drainInterval) {
+	for range pollGently(ctx) {
 		err := what(ctx)
 		if err == nil {
 			return nil
