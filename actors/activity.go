@@ -5,7 +5,9 @@ import "time"
 // Activity is what a partition has done since it came to this node.
 type Activity struct {
 	Route, Partition string
-	Read             int64
+	// Generation is that of the route on this node.
+	Generation             uint64
+	Read, Written, Commits int64
 	// Writing is how long the output has had a call to answer.
 	Writing time.Duration
 	// Unresumable means that a move would make the partition start its copy again.
@@ -20,7 +22,8 @@ func (n *Node) Activities() []Activity {
 	activities := make([]Activity, 0, len(n.views))
 	for key, view := range n.views {
 		activities = append(activities, Activity{
-			Route: key.route, Partition: key.partition,
+			Route: key.route, Partition: key.partition, Generation: n.routes[key.route].Generation,
+			Written: view.stats.Written.Load(), Commits: view.stats.Commits.Load(),
 			Read: view.stats.Read.Load(), Writing: view.stats.TimeWriting(), Unresumable: view.stats.Unresumable.Load(),
 		})
 	}

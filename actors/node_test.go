@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/null"
+	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/lease"
 	leasememory "github.com/mqbridge/mqb/lease/memory"
 	"github.com/mqbridge/mqb/message"
@@ -539,5 +540,36 @@ func TestCommitOutlivesACoordinatorThatElectsALeader(t *testing.T) {
 
 	if n := b.rows("r"); n != 3_000 {
 		t.Errorf("%d rows", n)
+	}
+}
+
+func TestPartsAndCommitsAreCountedForTheDoctor(t *testing.T) {
+	b := setup(t, Timing{})
+	b.route("counted", 30, "roll: {records: 10}")
+	b.state("counted", lease.StateDone)
+
+	in, out := filepath.Join(b.dir, "counted.csv"), filepath.Join(b.dir, "folders")
+	b.put("sets", lease.Route{UID: "uid-sets", Series: "s1", Generation: 7, Spec: fmt.Sprintf(
+		"input: {file: {path: %q, format: csv}}\noutput: {file: {path: %q, format: raw, name_by: source_position, folders: [id]}}\nshared_storage: true", in, out)})
+	b.state("sets", lease.StateDone)
+
+	counts := partcount.Of(b.node.cfg.Env.Scope).Take()
+	for name, pattern := range map[string]string{"counted": "counted/part-*", "sets": "folders/id=*/part-*"} {
+		var want partcount.Count
+		paths, _ := filepath.Glob(filepath.Join(b.dir, pattern))
+		for _, path := range paths {
+			content, _ := os.ReadFile(path)
+			want.Parts, want.Bytes = want.Parts+1, want.Bytes+int64(len(content))
+		}
+
+		if counts[name] != want || want.Parts < 3 {
+			t.Errorf("route %s: counted %+v, and there are %+v", name, counts[name], want)
+		}
+	}
+
+	for _, activity := range b.node.Activities() {
+		if activity.Written != 30 || activity.Commits == 0 || activity.Generation != b.routes[activity.Route].Generation {
+			t.Errorf("%+v", activity)
+		}
 	}
 }

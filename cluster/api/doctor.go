@@ -59,6 +59,8 @@ type Vitals struct {
 	WriteError string        `json:"write_error,omitempty"`
 	// Commits is how many commits per second the node's partitions make in the coordinator.
 	Commits float64 `json:"commits"`
+	// Writes has the routes whose partitions keep writing on the node.
+	Writes map[string]WriteRates `json:"writes,omitempty"`
 	// DiskFree and DiskTotal are bytes of the file system of DataDir; 0 if unknown.
 	DataDir   string `json:"data_dir"`
 	DiskFree  uint64 `json:"disk_free"`
@@ -181,6 +183,7 @@ const (
 	checkDurability  = "durability"
 	checkRoute       = "route"
 	checkFields      = "fields"
+	checkTinyWrites  = "tiny-writes"
 	checkSlot        = "slot"
 	checkTables      = "tables"
 	checkDefaults    = "defaults"
@@ -190,7 +193,7 @@ const (
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
 	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
-	checkTables, checkDefaults, checkScale,
+	checkTinyWrites, checkTables, checkDefaults, checkScale,
 }
 
 // checkMembers checks the quorum of the embedded raft.
@@ -275,7 +278,7 @@ func (s *Server) checkNodes(ctx context.Context, ownVitals func() map[string]Vit
 		versions[live[name].Version] = append(versions[live[name].Version], name)
 	}
 
-	out = append(out, checkAddresses(live)...)
+	out = slices.Concat(out, checkAddresses(live), s.checkWriteSizes(ctx, vitals))
 	return append(out, checkVersionsOf(versions), checkCommits(commits), s.checkScheduler(ctx))
 }
 

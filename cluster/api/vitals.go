@@ -24,6 +24,8 @@ type Measure struct {
 	InCoordinator func(ctx context.Context, route string) bool
 	// RoutesFile returns the state of --routes, or nil. It may be nil.
 	RoutesFile func(context.Context) *RoutesFile
+	// Writes may be nil.
+	Writes *WriteWatch
 }
 
 // commitWindow is how long commits are counted.
@@ -43,6 +45,10 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 
 	if m.RoutesFile != nil {
 		v.RoutesFile = m.RoutesFile(ctx)
+	}
+
+	if m.Writes != nil {
+		v.Writes = m.Writes.Rates()
 	}
 
 	v.Lease = m.Lease()

@@ -46,6 +46,13 @@ func (c *Catalog) HoldsLog(spec *route.Spec) bool {
 	return c.cfg.Registry.DeclaredInput(spec).Source.HoldsLog
 }
 
+// CommitsInOutput reports whether a route writes its records and its position in one transaction. It is false
+// if the route can't be read.
+func (c *Catalog) CommitsInOutput(ctx context.Context, name string) bool {
+	_, def, err := c.getDefinition(ctx, name)
+	return err == nil && def.sink.Repeat == route.RepeatByTransaction
+}
+
 // Explain is like the function Explain, with the registry of the catalog.
 func (c *Catalog) Explain(file []byte, name string, env route.LookupEnv, overrides []route.Override) ([]Explanation, []string, error) {
 	return Explain(c.cfg.Registry, file, name, env, overrides)

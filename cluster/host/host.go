@@ -30,6 +30,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/auth"
 	"github.com/mqbridge/mqb/internal/cpu"
+	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
@@ -61,6 +62,7 @@ type Node struct {
 	address     string
 	servers     []server
 	rates       *api.RateWatch // nil if the node is alone
+	writes      api.WriteWatch
 	routesFile  atomic.Pointer[appliedFile]
 
 	hard     context.Context // of Run
@@ -293,7 +295,7 @@ func (n *Node) createServers() error {
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,
-			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.member.InCoordinator, RoutesFile: n.routesFileNow,
+			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.member.InCoordinator, RoutesFile: n.routesFileNow, Writes: &n.writes,
 		}.Vitals,
 		Log: c.Log,
 	}
@@ -334,6 +336,7 @@ func (n *Node) Run(ctx context.Context) {
 		watcher := lifeline.Watcher{Node: c.Name, Coordinator: n.coordinator, Keys: n.keys, Peer: n.access.peer, Log: c.Log}
 		n.running.Go(func() { watcher.Run(n.ctx) })
 		n.running.Go(func() { n.rates.Run(n.ctx) })
+		n.running.Go(func() { n.writes.Run(n.ctx, n.runner.activities, partcount.Of(n.env.Scope)) })
 	}
 
 	n.hard = ctx

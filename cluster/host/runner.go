@@ -35,6 +35,14 @@ func (r *partitionRunner) runs() []actors.Run {
 	return nil
 }
 
+func (r *partitionRunner) activities() []actors.Activity {
+	if n := r.node.Load(); n != nil {
+		return n.Activities()
+	}
+
+	return nil
+}
+
 func (r *partitionRunner) stepCounts(route, uid string, generation uint64) []actors.StepCount {
 	if n := r.node.Load(); n != nil {
 		return n.StepCounts(route, uid, generation)

@@ -164,7 +164,7 @@ func Type() connectors.Type {
 			}
 
 			objects := &sink{config: c, spec: site.Spec, options: c.partOptions()}
-			objects.options.Keys, objects.options.Layout = keys, crypt.Object
+			objects.options.Keys, objects.options.Layout, objects.options.Scope = keys, crypt.Object, site.Env.Scope
 			objects.options.Format = objects.options.Format.ForOutput(site)
 			objects.bucket.Open = objects.openBucket
 			return objects, nil

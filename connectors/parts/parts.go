@@ -54,6 +54,8 @@ type Options struct {
 	// Folders puts each record into a folder that is named after its fields. It needs a FolderPlace.
 	// It may be nil, and is a pointer so that Options stays comparable.
 	Folders *FolderConfig
+	// Scope is that of the node, whose doctor counts the parts. It may be nil.
+	Scope *connectors.Scope
 }
 
 // FolderConfig has the keys of an output that name folders after the fields of records.

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/partcount"
 )
 
 // parallelParts is how many parts of a set are created or looked for at the same time.
@@ -241,7 +242,16 @@ func (w *setWriter) createFile(ctx context.Context, spool *os.File, name string)
 		return err
 	}
 
-	return w.place.Publish(ctx, spool, name)
+	info, err := spool.Stat()
+	if err != nil {
+		return err
+	}
+
+	if err = w.place.Publish(ctx, spool, name); err == nil && !isReceipt(name) {
+		partcount.Of(w.options.Scope).Add(w.claim.Route, info.Size())
+	}
+
+	return err
 }
 
 // createMissing is createFile for a set that another run has begun. Uploading its parts again might take

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -294,6 +295,7 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 		return w.wrapError("publish part "+in.Name, err)
 	}
 
+	partcount.Of(w.options.Scope).Add(w.claim.Route, sp.stored)
 	return nil
 }
 

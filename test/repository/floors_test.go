@@ -15,7 +15,7 @@ import (
 // own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
-	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "scope", "testkit", "version", "wait", "wording"},
+	{"access", "auth", "cause", "codec", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "partcount", "scope", "testkit", "version", "wait", "wording"},
 	{"fault", "message"},
 	{"removal", "route"},
 	{"convert", "dial", "urltemplate"},

@@ -158,5 +158,7 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, spec *rout
 
 	claim.Spec = spec
 	place := partdir.New(s.dir, s.spec.Access, s.cfg.FileMode())
-	return parts.Open(ctx, claim, place, parts.Options{Sink: "file sink", Format: s.partFormat, Codec: s.codec, Keys: s.keys, Folders: &s.cfg.FolderConfig})
+	return parts.Open(ctx, claim, place, parts.Options{
+		Sink: "file sink", Format: s.partFormat, Codec: s.codec, Keys: s.keys, Folders: &s.cfg.FolderConfig, Scope: s.site.Env.Scope,
+	})
 }
