@@ -1,6 +1,10 @@
 package actors
 
-import "time"
+import (
+	"time"
+
+	"github.com/mqbridge/mqb/lease"
+)
 
 // Activity is what a partition has done since it came to this node.
 type Activity struct {
@@ -12,6 +16,8 @@ type Activity struct {
 	Writing time.Duration
 	// Unresumable means that a move would make the partition start its copy again.
 	Unresumable bool
+	// IsDone means that the partition is at the end of its input, which may grow.
+	IsDone bool
 }
 
 // Activities lists the partitions of this node. It is much cheaper than Status.
@@ -23,7 +29,7 @@ func (n *Node) Activities() []Activity {
 	for key, view := range n.views {
 		activities = append(activities, Activity{
 			Route: key.route, Partition: key.partition, Generation: n.routes[key.route].Generation,
-			Written: view.stats.Written.Load(), Commits: view.stats.Commits.Load(),
+			Written: view.stats.Written.Load(), Commits: view.stats.Commits.Load(), IsDone: view.currentState() == lease.StateDone,
 			Read: view.stats.Read.Load(), Writing: view.stats.TimeWriting(), Unresumable: view.stats.Unresumable.Load(),
 		})
 	}

@@ -35,6 +35,17 @@ func (s *Server) checkWriteSizes(ctx context.Context, vitals map[string]Vitals) 
 
 // judgeWrites returns "" unless the writes are many and tiny.
 func judgeWrites(rates WriteRates, commitsInOutput func() bool) (detail, advice string) {
+	detail, advice = findTinyWrites(rates, commitsInOutput)
+
+	// A busy partition is at its end for only a part of the time.
+	if detail != "" && rates.CommitsAtEnd > rates.Commits/10 {
+		advice = "let its input files grow less often, or use fewer: it writes whenever it reaches the end of one, even with roll.age or buffer"
+	}
+
+	return detail, advice
+}
+
+func findTinyWrites(rates WriteRates, commitsInOutput func() bool) (detail, advice string) {
 	if rates.Parts > 0 {
 		perHour, size := rates.Parts*3600, rates.PartBytes/rates.Parts
 		if perHour < manyPartsPerHour || size >= tinyPartBytes {

@@ -93,3 +93,18 @@ func TestDoctorAddsUpTheWritesOfAllNodes(t *testing.T) {
 		t.Errorf("got %+v", checks)
 	}
 }
+
+// Hazard: a partition commits at each end of its input, so the usual advice would change nothing.
+func TestDoctorRecommendsNoSettingForFilesThatGrow(t *testing.T) {
+	t.Parallel()
+	var watch WriteWatch
+	began := time.Now()
+	for i := range int64(10) {
+		activities := []actors.Activity{{Route: "r", Commits: 200 * i, IsDone: true}}
+		watch.addSample(began.Add(time.Duration(i)*writeSampleGap), activities, map[string]partcount.Count{"r": {Parts: 100, Bytes: 1000}})
+	}
+
+	if detail, advice := judgeWrites(watch.Rates()["r"], nil); !strings.Contains(advice, "grow less often") {
+		t.Errorf("got %q and %q", detail, advice)
+	}
+}

@@ -25,10 +25,12 @@ type WriteRates struct {
 	Commits   float64 `json:"commits"`
 	Parts     float64 `json:"parts"`
 	PartBytes float64 `json:"part_bytes"`
+	// CommitsAtEnd are those of partitions that were then at the end of their input, such as files that grow.
+	CommitsAtEnd float64 `json:"commits_at_end"`
 }
 
 func (w WriteRates) plus(other WriteRates) WriteRates {
-	return WriteRates{w.Records + other.Records, w.Commits + other.Commits, w.Parts + other.Parts, w.PartBytes + other.PartBytes}
+	return WriteRates{w.Records + other.Records, w.Commits + other.Commits, w.Parts + other.Parts, w.PartBytes + other.PartBytes, w.CommitsAtEnd + other.CommitsAtEnd}
 }
 
 // WriteWatch measures the WriteRates of the routes of one node. The zero value is ready for use.
@@ -85,7 +87,12 @@ func (w *WriteWatch) addSample(now time.Time, activities []actors.Activity, part
 			last = watchedPartition{}
 		}
 
-		route.add(now, WriteRates{Records: float64(activity.Written - last.written), Commits: float64(activity.Commits - last.commits)})
+		written := WriteRates{Records: float64(activity.Written - last.written), Commits: float64(activity.Commits - last.commits)}
+		if activity.IsDone {
+			written.CommitsAtEnd = written.Commits
+		}
+
+		route.add(now, written)
 		if activity.Commits > last.commits {
 			last.committedAt = now
 		}
@@ -101,7 +108,7 @@ func (w *WriteWatch) addSample(now time.Time, activities []actors.Activity, part
 	for name, route := range routes {
 		sum, span := route.previous.plus(route.current), now.Sub(route.previousFrom)
 		if seconds := span.Seconds(); span >= minWriteSpan && sum.Commits >= minCommits*max(writers[name], 1) {
-			rates[name] = WriteRates{sum.Records / seconds, sum.Commits / seconds, sum.Parts / seconds, sum.PartBytes / seconds}
+			rates[name] = WriteRates{sum.Records / seconds, sum.Commits / seconds, sum.Parts / seconds, sum.PartBytes / seconds, sum.CommitsAtEnd / seconds}
 		}
 	}
 
