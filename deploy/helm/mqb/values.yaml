@@ -78,9 +78,11 @@ metrics:
 
 # The limit for messages in memory.
 memory: 128MiB
+# The most partitions that one pod runs, also while others are down. It only affects the limit auto.
+partitionsPerNode: 200
 resources:
   requests: {cpu: 250m, memory: 192Mi}
-  # auto is 128Mi above memory, and at least 256Mi. If you set a size, leave as much room.
+  # auto is memory, plus 96Mi, plus 160Ki for each partition, and at least 256Mi. If you set a size, leave as much room.
   limits: {memory: auto}
 
 # How long a pod may take to hand over its partitions when it stops.

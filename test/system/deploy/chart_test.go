@@ -82,6 +82,7 @@ func TestChartLetsTheDefaultLimitFollowMemory(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
 		"replicas=3":                             "limits: memory: 256Mi requests: cpu: 250m memory: 192Mi",
+		"partitionsPerNode=1000":                 "limits: memory: 381Mi",
 		"memory=32MiB":                           "limits: memory: 256Mi",
 		"memory=512MiB":                          "limits: memory: 640Mi",
 		"memory=1GB,resources.limits.cpu=2":      "limits: cpu: 2 memory: 1082Mi",
