@@ -59,8 +59,9 @@ type Vitals struct {
 	WriteError string        `json:"write_error,omitempty"`
 	// Commits is how many commits per second the node's partitions make in the coordinator.
 	Commits float64 `json:"commits"`
-	// Writes has the routes whose partitions keep writing on the node.
-	Writes map[string]WriteRates `json:"writes,omitempty"`
+	// Writes has the routes whose partitions keep writing on the node. It may be nil, and is a pointer so that
+	// Vitals stays comparable.
+	Writes *map[string]WriteRates `json:"writes,omitempty"`
 	// DiskFree and DiskTotal are bytes of the file system of DataDir; 0 if unknown.
 	DataDir   string `json:"data_dir"`
 	DiskFree  uint64 `json:"disk_free"`

@@ -19,7 +19,11 @@ const (
 func (s *Server) checkWriteSizes(ctx context.Context, vitals map[string]Vitals) (checks []Check) {
 	routes := map[string]WriteRates{}
 	for _, node := range vitals {
-		for name, rates := range node.Writes {
+		if node.Writes == nil {
+			continue
+		}
+
+		for name, rates := range *node.Writes {
 			routes[name] = routes[name].plus(rates)
 		}
 	}

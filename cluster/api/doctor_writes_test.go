@@ -40,7 +40,7 @@ func watchWrites(partitions int, phases ...writePhase) WriteRates {
 		}
 	}
 
-	return watch.Rates()["r"]
+	return (*watch.rates.Load())["r"]
 }
 
 func TestDoctorNamesOnlyManyTinyWrites(t *testing.T) {
@@ -87,8 +87,8 @@ func TestDoctorNamesOnlyManyTinyWrites(t *testing.T) {
 
 func TestDoctorAddsUpTheWritesOfAllNodes(t *testing.T) {
 	t.Parallel()
-	node := Vitals{Writes: map[string]WriteRates{"r": {Parts: 2, PartBytes: 200}}}
-	checks := (&Server{}).checkWriteSizes(t.Context(), map[string]Vitals{"n1": node, "n2": node})
+	node := Vitals{Writes: &map[string]WriteRates{"r": {Parts: 2, PartBytes: 200}}}
+	checks := (&Server{}).checkWriteSizes(t.Context(), map[string]Vitals{"n1": node, "n2": node, "older": {}})
 	if len(checks) != 1 || checks[0].Verdict != VerdictWarn || checks[0].Subject != "r" || !strings.Contains(checks[0].Detail, "14400 parts") {
 		t.Errorf("got %+v", checks)
 	}
@@ -104,7 +104,7 @@ func TestDoctorRecommendsNoSettingForFilesThatGrow(t *testing.T) {
 		watch.addSample(began.Add(time.Duration(i)*writeSampleGap), activities, map[string]partcount.Count{"r": {Parts: 100, Bytes: 1000}})
 	}
 
-	if detail, advice := judgeWrites(watch.Rates()["r"], nil); !strings.Contains(advice, "grow less often") {
+	if detail, advice := judgeWrites((*watch.rates.Load())["r"], nil); !strings.Contains(advice, "grow less often") {
 		t.Errorf("got %q and %q", detail, advice)
 	}
 }

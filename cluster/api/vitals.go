@@ -48,7 +48,7 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 	}
 
 	if m.Writes != nil {
-		v.Writes = m.Writes.Rates()
+		v.Writes = m.Writes.rates.Load()
 	}
 
 	v.Lease = m.Lease()

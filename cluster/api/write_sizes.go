@@ -35,6 +35,7 @@ func (w WriteRates) plus(other WriteRates) WriteRates {
 
 // WriteWatch measures the WriteRates of the routes of one node. The zero value is ready for use.
 type WriteWatch struct {
+	// rates has the routes whose partitions keep writing. It is nil before the first sample.
 	rates atomic.Pointer[map[string]WriteRates]
 
 	// Only Run uses these.
@@ -59,15 +60,6 @@ func (w *WriteWatch) Run(ctx context.Context, activities func() []actors.Activit
 	for range wait.Poll(ctx, writeSampleGap) {
 		w.addSample(time.Now(), activities(), parts.Take())
 	}
-}
-
-// Rates returns the routes whose partitions keep writing. It is safe for concurrent use.
-func (w *WriteWatch) Rates() map[string]WriteRates {
-	if rates := w.rates.Load(); rates != nil {
-		return *rates
-	}
-
-	return nil
 }
 
 func (w *WriteWatch) addSample(now time.Time, activities []actors.Activity, parts map[string]partcount.Count) {
