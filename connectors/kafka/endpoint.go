@@ -92,7 +92,7 @@ func (e *endpoint) withQueryTimeout(ctx context.Context) (context.Context, conte
 
 // restPerDescribed is the pause between two descriptions for each partition of the topic. A description grows with
 // the topic, and so does the number of runs that ask for one.
-const restPerDescribed = 10 * time.Microsecond
+const restPerDescribed = 30 * time.Microsecond
 
 // partitionLeader is the broker that leads a partition. Its address is "" if there is none.
 type partitionLeader struct {

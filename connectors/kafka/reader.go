@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// batchBytes is the size of a batch. The last record may exceed it.
+// batchBytes is the size of a batch. Only a single record may exceed it.
 const batchBytes = 256 << 10
 
 // Names of our own metadata. Headers with these names are ignored, so that nobody can
@@ -117,16 +117,15 @@ func (r *reader) isDrained() bool { return r.drain >= 0 && r.fetch.offset >= r.d
 
 // newBatch returns a batch with room for the next records. It gets their share of the memory of the fetch.
 func (r *reader) newBatch(ctx context.Context) (*message.Batch, error) {
-	size, perRecord := int64(0), int64(1)
-	if r.claim.Spec.FaithfulCopy || r.source.config.SourceMetadata {
-		perRecord = ownMetadataBytes
-	}
-
-	rest := r.fetched.records[r.at:]
+	size, rest := int64(0), r.fetched.records[r.at:]
 	for _, rec := range rest[:min(len(rest), max(1, r.claim.Spec.BatchSize))] {
-		if size += recordSize(rec) + perRecord; size >= batchBytes {
+		n := r.sizeInBatch(rec)
+		if size > 0 && size+n > batchBytes {
+			size = max(size, batchBytes) // full batches can then replace each other
 			break
 		}
+
+		size += n
 	}
 
 	lease := r.fetched.lease.Split(size)
@@ -144,6 +143,14 @@ func (r *reader) newBatch(ctx context.Context) (*message.Batch, error) {
 
 // ownMetadataBytes is about what source_metadata or faithful_copy adds to a message.
 const ownMetadataBytes = 100
+
+func (r *reader) sizeInBatch(rec *kgo.Record) int64 {
+	if r.claim.Spec.FaithfulCopy || r.source.config.SourceMetadata {
+		return recordSize(rec) + ownMetadataBytes
+	}
+
+	return recordSize(rec) + 1
+}
 
 // nextBatch creates a batch from fetched records. Payloads come first, each with a
 // newline, so that a file sink can copy them as one block. Keys and metadata follow. It
@@ -165,7 +172,7 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 			continue
 		}
 
-		n := int(recordSize(rec)) + 1
+		n := int(r.sizeInBatch(rec))
 		if to > from && (n > room && !rec.Attrs.IsControl() || rec.LeaderEpoch != epoch) {
 			break
 		}

@@ -71,7 +71,12 @@ func (n *watchedNode) startRoutes(ctx context.Context, routes string, size int) 
 	}
 
 	return fleet.Eventually(ctx, stallTimeout, func() error {
-		sleepContext(ctx, 300*time.Millisecond) // each look costs the node CPU time
+		// A look at the leases would cost the node CPU time for each partition.
+		if started := strings.Count(n.Log("n1"), "msg=running"); started < size {
+			return fmt.Errorf("%d of %d partitions have started", started, size)
+		}
+
+		sleepContext(ctx, time.Second) // for the status
 		leases, err := n.Leases(ctx)
 		if started := leases.Count("running", "") + leases.Count("done", ""); err == nil && started != size {
 			return fmt.Errorf("%d of %d partitions run", started, size)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"golang.org/x/sync/errgroup"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 var mirrorTasks = flag.String("tasks", "1,2,4", "values of tasks.max that partitions-mirror tries for MirrorMaker, with -peers=connect")
@@ -70,7 +70,7 @@ func (w *work) measureHot(ctx context.Context, title string, newOutput outputMak
 // drainHot measures how a node whose partitions already run reads a backlog in the first partition.
 func (w *work) drainHot(ctx context.Context, feed topicFeed, newOutput outputMaker, name string) (phaseCost, error) {
 	output, err := newOutput(w, ctx)
-	if err := errors.Join(err, w.emptyFirstPartition(ctx, feed.topics[0])); err != nil {
+	if err := errors.Join(err, w.emptyPartitions(ctx, feed.topics[0], 1)); err != nil {
 		return phaseCost{}, err
 	}
 
@@ -107,30 +107,28 @@ func (w *work) drainHot(ctx context.Context, feed topicFeed, newOutput outputMak
 	return cost, node.withLog(err)
 }
 
-func (w *work) emptyFirstPartition(ctx context.Context, topic string) error {
+// emptyPartitions deletes the records of the first partitions of a topic.
+func (w *work) emptyPartitions(ctx context.Context, topic string, count int) error {
 	return w.withAdmin(func(admin *kadm.Client) error {
 		var end kadm.Offsets
-		end.AddOffset(topic, 0, -1, -1)
+		for partition := range int32(count) {
+			end.AddOffset(topic, partition, -1, -1)
+		}
+
 		deleted, err := admin.DeleteRecords(ctx, end)
 		return errors.Join(err, deleted.Error())
 	})
 }
 
-// mirrorCost has the figures of one copy, in seconds and MiB. The time without the start begins with the
-// first record in the target.
-type mirrorCost struct{ total, withoutStart, allRunning, peakMiB, cpu, brokerCPU float64 }
+// mirrorCost has the figures of one copy, in seconds and MiB. The start lasts until a first record of each partition has
+// arrived. Only then is the backlog released, and the CPU times count from there.
+type mirrorCost struct{ total, withoutStart, peakMiB, cpu, brokerCPU float64 }
 
 func (c mirrorCost) String() string {
-	allRunning := "–"
-	if c.allRunning > 0 {
-		allRunning = fmt.Sprintf("%.2f", c.allRunning)
-	}
-
-	return fmt.Sprintf("%.2f | %.2f | %s | %.0f | %.2f | %.2f |", c.total, c.withoutStart, allRunning, c.peakMiB, c.cpu, c.brokerCPU)
+	return fmt.Sprintf("%.2f | %.2f | %.0f | %.2f | %.2f |", c.total, c.withoutStart, c.peakMiB, c.cpu, c.brokerCPU)
 }
 
-// mirrorBench copies one backlog again and again into the same topic. Each run adds its size to the disk,
-// because deleting records would make the broker work during later runs.
+// mirrorBench copies a new backlog into the same topic in each run.
 type mirrorBench struct {
 	*work
 	source topicFeed
@@ -156,12 +154,12 @@ func (w *work) measureMirror(ctx context.Context, peers []peer, size int) error 
 		}
 	}
 
-	fmt.Printf("\n| mirror, %d partitions | variant | with start s | without start s | all run s | RssAnon MiB | CPU s | broker's CPU s |\n|---|---|---|---|---|---|---|---|\n", size)
+	fmt.Printf("\n| mirror, %d partitions | variant | with start s | without start s | RssAnon MiB | CPU s | broker's CPU s |\n|---|---|---|---|---|---|---|\n", size)
 	costs := make([][]mirrorCost, len(variants))
 	for round := range *runs + 1 {
 		for i, run := range variants {
 			output, err := w.watchTopic(ctx, bench.target)
-			if err != nil {
+			if err := errors.Join(err, bench.resetSource(ctx)); err != nil {
 				return err
 			}
 
@@ -200,7 +198,7 @@ func compareMirrors(titles []string, costs [][]mirrorCost) error {
 
 	ours, best := medians[0], slices.MinFunc(medians[1:], byTime)
 	speed, memory := best.withoutStart/ours.withoutStart, ours.peakMiB/best.peakMiB
-	fmt.Printf("| fastest peer ÷ mqb | %s | %.2f | %.2f | – | %.2f | %.2f | %.2f |\n", titles[slices.Index(medians, best)],
+	fmt.Printf("| fastest peer ÷ mqb | %s | %.2f | %.2f | %.2f | %.2f | %.2f |\n", titles[slices.Index(medians, best)],
 		best.total/ours.total, speed, 1/memory, best.cpu/ours.cpu, best.brokerCPU/ours.brokerCPU)
 	if speed < minMirrorSpeed || memory > maxMirrorMemory {
 		return fmt.Errorf("mqb is %.2f times as fast (at least %g) with %.2f of the memory (at most %g)", speed, minMirrorSpeed, memory, maxMirrorMemory)
@@ -217,49 +215,49 @@ func (w *work) newMirrorBench(ctx context.Context, size int) (*mirrorBench, erro
 		bench.source, err = w.newTopicFeed(ctx, size, "notes")
 	}
 
-	if err != nil {
-		return nil, err
-	}
+	return bench, err
+}
 
-	client, err := bench.source.newClient()
+// resetSource leaves one record in each partition.
+func (b *mirrorBench) resetSource(ctx context.Context) error {
+	client, err := b.source.newClient()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer client.Close()
 
-	return bench, bench.source.produce(ctx, client, size*backlogRecords)
+	var first []*kgo.Record
+	for partition := range b.source.partitions {
+		first = append(first, b.source.newRecord(partition, partition))
+	}
+
+	return errors.Join(b.emptyPartitions(ctx, b.source.topics[0], b.source.partitions), client.ProduceSync(ctx, first...).FirstErr())
 }
 
-func (b *mirrorBench) runNode(ctx context.Context, output countedOutput) (cost mirrorCost, err error) {
+func (b *mirrorBench) runNode(ctx context.Context, output countedOutput) (mirrorCost, error) {
 	began := time.Now()
 	node, err := b.startWatchedNode(ctx)
 	if err != nil {
-		return cost, err
+		return mirrorCost{}, err
 	}
 	defer node.KillAll()
 
-	var allRunning time.Duration
-	starting, ctx := errgroup.WithContext(ctx)
-	starting.Go(func() error {
-		name := fmt.Sprintf("mirror-%d", began.UnixMilli())
-		route := fmt.Sprintf("%s: {faithful_copy: true, input: %s, output: %s}\n", name, b.source.input(0, name), output.spec)
-		err := node.startRoutes(ctx, route, b.source.partitions)
-		allRunning = time.Since(began)
-		return err
-	})
-	starting.Go(func() (err error) {
-		cost, err = b.awaitCopy(ctx, output, node.pid, began)
-		return err
-	})
+	name := fmt.Sprintf("mirror-%d", began.UnixMilli())
+	route, err := b.writeSpec(name, fmt.Sprintf("%s: {faithful_copy: true, input: %s, output: %s}\n", name, b.source.input(0, name), output.spec))
+	if err == nil {
+		_, err = node.Ctl(ctx, "apply", route)
+	}
 
-	err = starting.Wait()
-	cost.allRunning = allRunning.Seconds()
+	if err != nil {
+		return mirrorCost{}, node.withLog(err)
+	}
 
+	cost, err := b.awaitCopy(ctx, output, node.pid, began)
 	return cost, node.withLog(err)
 }
 
 func (b *mirrorBench) runMirrorMaker(ctx context.Context, output countedOutput, connect *kafkaConnect, tasks string) (mirrorCost, error) {
-	args, err := connect.javaArgs(b.work, b.kafka.Addr, "tasks.max="+tasks+"\n"+fmt.Sprintf(mirrorProperties, b.kafka.Addr, b.source.topics[0]))
+	args, err := connect.javaArgs(b.work, b.kafka.Addr, "tasks.max="+tasks+"\nsource.consumer.isolation.level=read_committed\n"+fmt.Sprintf(mirrorProperties, b.kafka.Addr, b.source.topics[0]))
 	if err := errors.Join(err, b.cleanOutput(ctx)); err != nil {
 		return mirrorCost{}, err
 	}
@@ -286,15 +284,27 @@ func (b *mirrorBench) awaitCopy(ctx context.Context, output countedOutput, pid i
 	memory := &memoryWatch{pid: pid}
 	defer repeatEvery(20*time.Millisecond, memory.look)()
 
-	broker := b.kafka.Process().Pid()
-	brokerBefore := treeCPU(broker)
+	var start time.Duration
+	if err := awaitRecords(ctx, output.target, b.source.partitions, func() { start = time.Since(began) }, func() {}); err != nil {
+		return cost, err
+	}
 
-	var firstRecord time.Time
-	err = awaitRecords(ctx, output.target, b.source.partitions*backlogRecords, func() {
-		firstRecord = cmp.Or(firstRecord, time.Now())
+	backlog := b.source.partitions * backlogRecords
+	release, err := b.source.holdBacklog(ctx, backlog)
+	if err != nil {
+		return cost, err
+	}
+
+	broker := b.kafka.Process().Pid()
+	before, brokerBefore, released := treeCPU(pid), treeCPU(broker), time.Now()
+	if err := release(); err != nil {
+		return cost, err
+	}
+
+	err = awaitRecords(ctx, output.target, b.source.partitions+backlog, func() {
 		cost = mirrorCost{
-			total: time.Since(began).Seconds(), withoutStart: time.Since(firstRecord).Seconds(), peakMiB: memory.peak(),
-			cpu: treeCPU(pid).Seconds(), brokerCPU: (treeCPU(broker) - brokerBefore).Seconds(),
+			total: (start + time.Since(released)).Seconds(), withoutStart: time.Since(released).Seconds(), peakMiB: memory.peak(),
+			cpu: (treeCPU(pid) - before).Seconds(), brokerCPU: (treeCPU(broker) - brokerBefore).Seconds(),
 		}
 	}, func() {})
 
