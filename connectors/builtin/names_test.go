@@ -31,6 +31,7 @@ var otherMeanings = map[string][]string{
 	"route/compose.go":                     {"dlq", "encryption"},               // the leg of dead letters, and a key of endpoints
 	"route/outbox.go":                      {"outbox", "shared_outbox"},         // a key of routes, and a value of delivery_mode
 	"cluster/host/host.go":                 {"metrics"},                         // a server
+	"cluster/internal/slowcall":            {"keep"},                            // a value of --position
 	"route/infer":                          {"dlq", "memory"},                   // that leg, and a store that doesn't exist
 	"route/store.go":                       {"kafka", "memory"},                 // stores that don't exist
 	"route/spec.go":                        {"dlq", "drop"},                     // values of on_error
