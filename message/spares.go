@@ -65,6 +65,10 @@ func (s *stackOf[T]) state() *stackState { return &s.stackState }
 
 func (s *stackOf[T]) dropOldest() int64 {
 	bytes := s.items[0].bytes
+	if batch, ok := any(s.items[0].value).(*Batch); ok {
+		*batch = Batch{} // a loop of its last run may still point to it, for as long as that loop waits
+	}
+
 	s.items[0] = spare[T]{}
 	s.items, s.count, s.unused = s.items[1:], s.count-1, max(s.unused-1, 0)
 	return bytes

@@ -61,6 +61,17 @@ func TestRunsShareSparesUnlessABatchIsRetired(t *testing.T) {
 	}
 }
 
+func TestADroppedSpareFreesItsMemoryAlthoughItsRunStillPointsToIt(t *testing.T) {
+	t.Parallel()
+	budget := NewBudget(4000)
+	batch, _ := NewPool(budget, 1000).TryGet()
+	batch.Release()
+	take(t, budget, 4000)
+	if cap(batch.Arena) > 0 {
+		t.Errorf("it keeps %d bytes", cap(batch.Arena))
+	}
+}
+
 func TestUnusedSparesAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		budget := NewBudget(1 << 20)
