@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -56,7 +57,8 @@ type watchedRoute struct {
 }
 
 // Run takes samples until ctx ends.
-func (w *WriteWatch) Run(ctx context.Context, activities func() []actors.Activity, parts *partcount.Counter) {
+func (w *WriteWatch) Run(ctx context.Context, activities func() []actors.Activity, node *connectors.Scope) {
+	parts := partcount.Of(node)
 	for range wait.Poll(ctx, writeSampleGap) {
 		w.addSample(time.Now(), activities(), parts.Take())
 	}

@@ -30,7 +30,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/auth"
 	"github.com/mqbridge/mqb/internal/cpu"
-	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
@@ -336,7 +335,7 @@ func (n *Node) Run(ctx context.Context) {
 		watcher := lifeline.Watcher{Node: c.Name, Coordinator: n.coordinator, Keys: n.keys, Peer: n.access.peer, Log: c.Log}
 		n.running.Go(func() { watcher.Run(n.ctx) })
 		n.running.Go(func() { n.rates.Run(n.ctx) })
-		n.running.Go(func() { n.writes.Run(n.ctx, n.runner.activities, partcount.Of(n.env.Scope)) })
+		n.running.Go(func() { n.writes.Run(n.ctx, n.runner.activities, n.env.Scope) })
 	}
 
 	n.hard = ctx
