@@ -160,7 +160,9 @@ func TestMovingAKafkaPartitionCostsItsNeighborsNoEpoch(t *testing.T) {
 	const partitions = 32 // two for each producer of two nodes
 	broker, nodes := harness.Kafka(t), fleettest.New(t, fleettest.Hooks)
 	nodes.TTL = time.Minute
-	fleettest.Start(t, nodes, "a", "b")
+	fleettest.Start(t, nodes, "a")
+	fleettest.Must(t, nodes.Start("b"))
+	fleettest.Must(t, nodes.Active(t.Context(), 2)) // the second of two nodes doesn't vote
 
 	topic := &numberedTopic{t: t, nodes: nodes, broker: broker, from: broker.Topic(t, partitions), to: broker.Topic(t, partitions), partitions: partitions, patience: 2 * time.Minute}
 	topic.start(broker.Addr, 500*time.Millisecond)
