@@ -350,7 +350,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
-		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain.Done(), Draining: a.drain}
+		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain.Done(), DrainContext: a.drain}
 	if err := a.loadAside(opening, rt, &run, hasPromise); err != nil {
 		return err
 	}

@@ -58,8 +58,8 @@ type Config struct {
 	Varies bool
 	// Drain asks for a soft stop: stop reading, and commit everything read so far.
 	Drain <-chan struct{}
-	// Draining ends when Drain is closed. It may be nil, and then each loop needs a goroutine to wait for Drain.
-	Draining context.Context
+	// DrainContext ends when Drain is closed. It may be nil, and then each loop needs a goroutine to wait for Drain.
+	DrainContext context.Context
 	// OnEnd is called with true when everything up to the end of the input is durable,
 	// and with false when the input has grown again. A run that exits there first settles and
 	// closes its input. It may be nil.
@@ -314,8 +314,8 @@ func (r *run) recoverPanic(f func() error) func() error {
 
 // stopOnDrain returns a context that also ends when a drain begins.
 func (r *run) stopOnDrain(ctx context.Context) (context.Context, context.CancelFunc) {
-	if r.Draining != nil {
-		return wait.Lifetime{Context: r.Draining}.Limit(ctx)
+	if r.DrainContext != nil {
+		return wait.Lifetime{Context: r.DrainContext}.Limit(ctx)
 	}
 
 	ctx, stop := context.WithCancel(ctx)
