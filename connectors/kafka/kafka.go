@@ -8,6 +8,9 @@
 // The output uses an idempotent producer with acks=all. The position is stored after
 // the records, so the route is at-least-once. With transactions, both are written together.
 //
+// The runs of a route on one node share their connections: readers in lanes.go, writers in producers.go, and
+// transactions in tx_session.go.
+//
 // # Order after failures
 //
 // A refused batch also fails the messages after it. They are sent again in halves, in order, to find the bad

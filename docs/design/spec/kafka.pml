@@ -12,6 +12,8 @@
  *   writes      one transaction with a message of the source and the next position.
  *               It compares nothing
  *
+ * kafka_shared.pml adds runs that share their id.
+ *
  * Each run may stop between two steps for as long as it likes.
  *
  * Holds: no message is written twice, and a run that sees the position at the end
