@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/cgroup"
 )
@@ -32,10 +33,15 @@ var ballast = make([]byte, spare)
 // limits has the range of the soft memory limit, which belongs to the whole process.
 var limits struct {
 	sync.Mutex
-	lowest  int64
-	highest int64 // GOMEMLIMIT, or what the container allows; zero before the first call of Limit
+	messages int64
+	lowest   int64
+	highest  int64 // GOMEMLIMIT, or what the container allows; zero before the first call of Limit
 	// isContained means that the process is killed above highest.
 	isContained bool
+
+	// These are of the last collection.
+	allocated   int64
+	collectedAt time.Time
 }
 
 // Limit reserves memory for messages, and limits that of the process.
@@ -52,7 +58,7 @@ func Limit(messages int64) {
 		adjustAfterCollection()
 	}
 
-	limits.lowest = messages + headroom
+	limits.messages, limits.lowest = messages, messages+headroom
 	if limits.isContained {
 		limits.lowest = min(limits.lowest, limits.highest)
 	}
@@ -78,16 +84,25 @@ func adjustAfterCollection() {
 		limits.Lock()
 		defer limits.Unlock()
 
-		untouched := int64(len(ballast))
-		debug.SetMemoryLimit(max(limits.lowest, min(neededMemory(limits.lowest+untouched)-untouched, limits.highest)) + untouched)
+		now, untouched := readUsage(), int64(len(ballast))
+		perSecond := (now.allocated - limits.allocated) / max(time.Since(limits.collectedAt).Milliseconds(), 1) * 1000
+		limits.allocated, limits.collectedAt = now.allocated, time.Now()
+
+		debug.SetMemoryLimit(max(limits.lowest, min(now.needed(limits.messages, perSecond), limits.highest)) + untouched)
 		adjustAfterCollection()
 	}, struct{}{})
 }
 
-// neededMemory returns a limit that leaves room for as much garbage as a collection has to scan. The
-// cost of collections is then proportional to the allocations. Messages have no pointers and aren't
-// scanned, so they don't raise that room. Data beyond the planned memory raises it by half of its size.
-func neededMemory(planned int64) int64 {
+// usage has sizes in bytes, without the ballast.
+type usage struct {
+	overhead    int64 // stacks, metadata and gaps
+	live        int64
+	scanned     int64 // by each collection
+	pointerFree int64 // the live data that isn't scanned, mostly messages
+	allocated   int64 // since the start
+}
+
+func readUsage() usage {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
@@ -95,12 +110,27 @@ func neededMemory(planned int64) int64 {
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/gc/scan/total:bytes"},
+		{Name: "/gc/scan/heap:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
 	}
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) } // #nosec G115 -- sizes of memory
 
-	overhead := value(0) - value(1) - value(2) - value(3) // stacks, metadata and gaps
-	heap := value(4) + max(value(5), (value(4)-planned)/2, minGarbage)
+	live := value(4) - int64(len(ballast))
+	return usage{
+		overhead: value(0) - value(1) - value(2) - value(3),
+		live:     live, scanned: value(5), pointerFree: max(live-value(6), 0), allocated: value(7),
+	}
+}
 
-	return overhead + heap + heap/32 // the collector stays 3 % below its limit
+// needed returns a limit that leaves room for as much garbage as a collection has to scan. The
+// cost of collections is then proportional to the allocations. Messages have no pointers and aren't
+// scanned, so they don't raise that room. Data beyond the planned memory raises it by half of its size.
+//
+// A busy process gets room for the garbage of a second, as far as messages leave their memory unused.
+func (u usage) needed(messages, allocatedPerSecond int64) int64 {
+	whileBusy := min(allocatedPerSecond, u.scanned+messages-u.pointerFree)
+	heap := u.live + max(u.scanned, (u.live-messages-headroom)/2, minGarbage, whileBusy)
+
+	return u.overhead + heap + heap/32 // the collector stays 3 % below its limit
 }

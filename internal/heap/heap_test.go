@@ -65,3 +65,23 @@ func TestAContainerLimitsTheHeapUnlessTheUserDoes(t *testing.T) {
 		}
 	}
 }
+
+func TestGarbageMayUseTheMemoryThatMessagesLeaveWhileTheProcessIsBusy(t *testing.T) {
+	const mib, messages = 1 << 20, 128 << 20
+	for _, c := range []struct {
+		name                          string
+		pointerFree, perSecond, wants int64
+	}{
+		{"idle", 0, 5, 40},
+		{"a second of garbage", 0, 100, 100},
+		{"half of the messages", 64, 500, 104},
+		{"all messages", 128, 500, 40},
+		{"more than the messages", 140, 500, 40},
+	} {
+		live := (30 + c.pointerFree) * mib
+		got := usage{live: live, scanned: 40 * mib, pointerFree: c.pointerFree * mib}.needed(messages, c.perSecond*mib)
+		if room := (got*32/33 - live) / mib; room != c.wants {
+			t.Errorf("%s: %d MiB for garbage, want %d", c.name, room, c.wants)
+		}
+	}
+}
