@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,7 +19,7 @@ type offsetCalls struct {
 	listed    combine.Group[int64, []int32, offsetResults]
 	epochs    combine.Group[struct{}, epochQuestion, offsetResults]
 	committed combine.Group[struct{}, []int32, offsetResults]
-	commits   combine.Group[struct{}, kadm.Offset, offsetResults]
+	commits   combine.Group[[16]byte, kmsg.OffsetCommitRequestTopicPartition, offsetResults]
 }
 
 type offsetResult struct {
@@ -219,8 +218,11 @@ func (s *source) askCommitted(ctx context.Context, client *kgo.Client, asked [][
 // commitOffset commits an offset without joining the group. The broker refuses that
 // while the group has members.
 func (s *source) commitOffset(ctx context.Context, partition int32, p position) error {
-	offset := kadm.Offset{Topic: s.config.Topic, Partition: partition, At: p.offset, LeaderEpoch: p.epoch}
-	all, err := s.offsets.commits.Do(ctx, struct{}{}, offset, offsetRequest(s, s.sendCommits))
+	offset := kmsg.NewOffsetCommitRequestTopicPartition()
+	offset.Partition, offset.Offset, offset.LeaderEpoch = partition, p.offset, p.epoch
+	all, err := s.offsets.commits.Do(ctx, p.topic, offset, offsetRequest(s, func(ctx context.Context, client *kgo.Client, offsets []kmsg.OffsetCommitRequestTopicPartition, results offsetResults) error {
+		return s.sendCommits(ctx, client, p.topic, offsets, results)
+	}))
 	if err := cmp.Or(err, all.of(partition).err); err != nil {
 		return s.wrapError("mirror offsets to group "+s.config.GroupID, err)
 	}
@@ -228,13 +230,29 @@ func (s *source) commitOffset(ctx context.Context, partition int32, p position) 
 	return nil
 }
 
-func (s *source) sendCommits(ctx context.Context, client *kgo.Client, offsets []kadm.Offset, results offsetResults) error {
-	latest := map[int32]kadm.Offset{}
-	for _, offset := range offsets {
-		latest[offset.Partition] = offset
+// sendCommits doesn't use kadm, which asks for the metadata of all partitions before each commit.
+func (s *source) sendCommits(ctx context.Context, client *kgo.Client, id [16]byte, offsets []kmsg.OffsetCommitRequestTopicPartition, results offsetResults) error {
+	topic := kmsg.NewOffsetCommitRequestTopic()
+	topic.Topic, topic.TopicID = s.config.Topic, id
+	for _, offset := range slices.Backward(offsets) {
+		if _, hasLater := results[offset.Partition]; !hasLater {
+			topic.Partitions = append(topic.Partitions, offset)
+			results[offset.Partition] = offsetResult{err: errNoPartition}
+		}
 	}
 
-	responses, err := kadm.NewClient(client).CommitOffsets(ctx, s.config.GroupID, kadm.Offsets{s.config.Topic: latest})
-	responses.Each(func(response kadm.OffsetResponse) { results[response.Partition] = offsetResult{err: response.Err} })
-	return err
+	request := kmsg.NewPtrOffsetCommitRequest()
+	request.Group, request.Topics = s.config.GroupID, append(request.Topics, topic)
+	response, err := request.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+
+	for _, topic := range response.Topics {
+		for _, p := range topic.Partitions {
+			results[p.Partition] = offsetResult{err: kerr.ErrorForCode(p.ErrorCode)}
+		}
+	}
+
+	return nil
 }
