@@ -22,6 +22,8 @@ const (
 	minHotShare     = 0.8
 	minMirrorSpeed  = 2.0
 	maxMirrorMemory = 0.5
+	// mirrorWarmUps are the rounds that don't count. In its first ones, half of the broker's CPU time goes to its compiler.
+	mirrorWarmUps = 4
 )
 
 // measureHot compares one partition among idle ones with one that is alone in its topic.
@@ -156,7 +158,7 @@ func (w *work) measureMirror(ctx context.Context, peers []peer, size int) error 
 
 	fmt.Printf("\n| mirror, %d partitions | variant | with start s | without start s | RssAnon MiB | CPU s | broker's CPU s |\n|---|---|---|---|---|---|---|\n", size)
 	costs := make([][]mirrorCost, len(variants))
-	for round := range *runs + 1 {
+	for round := 1 - mirrorWarmUps; round <= *runs; round++ {
 		for i, run := range variants {
 			output, err := w.watchTopic(ctx, bench.target)
 			if err := errors.Join(err, bench.resetSource(ctx)); err != nil {
@@ -169,13 +171,16 @@ func (w *work) measureMirror(ctx context.Context, peers []peer, size int) error 
 				return fmt.Errorf("%s: %w", titles[i], err)
 			}
 
-			if round == 0 { // one run is enough to warm up the broker
-				fmt.Printf("| warm-up | %s | %s\n", titles[i], cost)
-				break
+			if round > 0 {
+				costs[i] = append(costs[i], cost)
+				fmt.Printf("| round %d | %s | %s\n", round, titles[i], cost)
+				continue
 			}
 
-			costs[i] = append(costs[i], cost)
-			fmt.Printf("| round %d | %s | %s\n", round, titles[i], cost)
+			fmt.Printf("| warm-up | %s | %s\n", titles[i], cost)
+			if round < 0 || i > 0 { // the last one includes the peer's kind of requests
+				break
+			}
 		}
 	}
 
