@@ -129,7 +129,7 @@ func (r *reader) awaitRound(ctx context.Context) error {
 		return err
 	}
 
-	if round.matches == 0 && r.claim.Spec.ExitOnEmpty && r.claim.Partition.PartNumber == 0 && r.due.IsZero() {
+	if round.surveyed.matches == 0 && r.claim.Spec.ExitOnEmpty && r.claim.Partition.PartNumber == 0 && r.due.IsZero() {
 		r.claim.Log.Warn(fmt.Sprintf("no object matches %s (check the prefix)", r.source), logging.Surprise)
 	}
 
@@ -151,15 +151,16 @@ func (r *reader) continueRound(ctx context.Context) error {
 		return nil
 	}
 
-	pause := time.Duration(round.requests) * cmp.Or(r.source.config.PollingInterval, defaultPolling)
-	r.round, r.due = nil, round.began.Add(pause)
+	polling := cmp.Or(r.source.config.PollingInterval, defaultPolling)
+	due := round.surveyed.began.Add(time.Duration(round.requests) * polling)
+	r.round, r.due = nil, r.source.sharedDue(due, time.Duration(round.surveyed.requests)*polling)
 	switch {
 	case round.isDeferred:
 		r.warnOfWait()
 		return nil
 	case r.claim.Spec.ExitOnEmpty && round.unread > 0 && !r.isLastRound:
 		// Reading took time. Look once more, but don't chase a writer that never stops.
-		r.isLastRound, r.due = true, round.began
+		r.isLastRound, r.due = true, round.surveyed.began
 		return nil
 	}
 

@@ -17,11 +17,10 @@ import (
 type round struct {
 	reader   *reader
 	progress *progress
-	began    time.Time
 	requests int
 
 	// Results of the survey:
-	matches     int      // objects of all partitions
+	surveyed    listing
 	unread      int      // objects, with the late ones
 	unreadBytes int64    // without the late ones
 	late        []uint64 // objects that are old, but were not read
@@ -35,32 +34,29 @@ type round struct {
 
 // survey is what a listing shows.
 type survey struct {
-	old      sketch
-	recent   []uint64 // the recent objects that still exist
-	times    []int64  // of the newest objects that are not old
-	now      time.Time
-	lastKey  string
-	isSorted bool
+	old    sketch
+	recent []uint64 // the recent objects that still exist
+	times  []int64  // of the newest objects that are not old
 }
 
 // startRound surveys the prefix. After an error, progress is unchanged.
 func (r *reader) startRound(ctx context.Context) (*round, error) {
-	round := &round{reader: r, progress: &r.progress, began: time.Now()}
-	found := survey{isSorted: true}
-	for round.requests == 0 || round.page.Next != "" {
-		if err := round.listPage(ctx, round.page.Next); err != nil {
-			return nil, err
-		}
+	round, found := &round{reader: r, progress: &r.progress}, survey{}
 
-		if round.requests == 1 {
-			found.now = round.page.Now
-		}
-
-		for _, o := range round.page.Objects {
+	var err error
+	round.surveyed, err = r.listTogether(ctx, func(page blob.Page) bool {
+		round.page = page
+		for _, o := range page.Objects {
 			round.surveyObject(&found, o)
 		}
+
+		return true
+	})
+	if err != nil {
+		return nil, err
 	}
 
+	round.requests = round.surveyed.requests
 	if err := round.findLate(&found); err != nil {
 		return nil, err
 	}
@@ -72,10 +68,38 @@ func (r *reader) startRound(ctx context.Context) (*round, error) {
 	if round.unread == 0 && !r.progress.isSweeping() {
 		round.page = blob.Page{}
 	} else if round.requests > 1 {
-		return round, round.listPage(ctx, "")
+		return round, round.collect(ctx)
 	}
 
 	return round, nil
+}
+
+// collect begins the second listing together with other partitions, and keeps about a page of the objects that may
+// matter. A partition with more of them continues alone.
+func (r *round) collect(ctx context.Context) error {
+	r.page = blob.Page{}
+	_, err := r.reader.listTogether(ctx, func(page blob.Page) bool {
+		for _, o := range page.Objects {
+			if r.isOurs(o) && !r.isFinished(o) {
+				r.page.Objects = append(r.page.Objects, o)
+			}
+		}
+
+		r.page.Next = page.Next
+		r.requests++
+		return len(r.page.Objects) < blob.PageSize
+	})
+
+	return err
+}
+
+// isFinished reports whether an object was read, and no sweep has to make it old.
+func (r *round) isFinished(o blob.Object) bool {
+	if r.progress.isRecent(o.ID()) {
+		return o.Modified > r.progress.ceiling
+	}
+
+	return r.progress.isOld(o) && !slices.Contains(r.late, o.ID())
 }
 
 func (r *round) listPage(ctx context.Context, token string) error {
@@ -95,13 +119,7 @@ func (r *round) isOurs(o blob.Object) bool {
 }
 
 func (r *round) surveyObject(found *survey, o blob.Object) {
-	found.isSorted = found.isSorted && o.IsAfter(found.lastKey)
-	found.lastKey = o.Key
-	if !r.reader.source.reads(o) {
-		return
-	}
-
-	if r.matches++; !r.isOurs(o) {
+	if !r.isOurs(o) {
 		return
 	}
 
@@ -161,13 +179,13 @@ func (r *round) makeRoom(found *survey) error {
 		return nil
 	}
 
-	if !found.isSorted {
+	if !r.surveyed.isSorted {
 		return connectors.Permanent(fmt.Errorf("%s: the store doesn't list keys in order, which is needed for more than %d objects in a partition", r.reader.source, maxRecent),
 			"use a general purpose bucket, or more partitions")
 	}
 
 	// Times are cut to seconds, so the last second may not be complete.
-	settled := found.now.Add(-r.reader.source.config.MaxUpload).Unix() - 1
+	settled := r.surveyed.now.Add(-r.reader.source.config.MaxUpload).Unix() - 1
 	slices.Sort(found.times)
 	p.ceiling = max(p.floor, min(settled, found.times[len(found.times)-keptRecent-1]))
 	return nil

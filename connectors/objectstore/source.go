@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"path"
 	"sync/atomic"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/combine"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -24,10 +26,15 @@ type source struct {
 	node      string // the only one that has the folder, or ""
 	store     connectors.Shared[objectStore]
 	wasListed atomic.Bool
+	created   time.Time
+	listings  combine.Group[struct{}, *listener, listing]
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
-	s := &source{config: config.(*Config), spec: site.Spec}
+	s := &source{config: config.(*Config), spec: site.Spec, created: time.Now()}
+	if s.config.Partitions > 1 {
+		s.listings.Gather = gatherTime
+	}
 
 	var err error
 	if s.selection, err = parseSelection(s.config.URL); err != nil {

@@ -13,6 +13,8 @@ import (
 type Group[K comparable, In, Out any] struct {
 	// Rest returns the pause between two rounds, during which calls gather. It may be nil.
 	Rest func() time.Duration
+	// Gather is how long a call waits for others if no round runs.
+	Gather time.Duration
 
 	mu sync.Mutex
 	// next has an entry while the rounds of a key run. It is nil until a call waits.
@@ -86,6 +88,7 @@ func (g *Group[K, In, Out]) leave(key K, left *round[In, Out]) {
 }
 
 func (g *Group[K, In, Out]) runRounds(key K) {
+	time.Sleep(g.Gather)
 	for next := g.take(key); next != nil; next = g.take(key) {
 		next.finish()
 		if g.Rest != nil {

@@ -23,7 +23,7 @@ const smallBacklogRecords = 400
 func inputJobs() []partitionJob {
 	return []partitionJob{
 		{"partitions-files", manyPartitions, 0, (*work).filePattern},
-		{"partitions-objects", 100, 0, fedLoad(fedInput{keys: "partitions: %d", start: startObjectFolder})},
+		{"partitions-objects", 100, 0, (*work).objectFolder},
 		{"partitions-nats", 100, 0, fedLoad(fedInput{keys: "consumer: bench", isQueue: true, seed: 1, start: startSystem("nats")})},
 		{"partitions-amqp", 100, 0, fedLoad(fedInput{isQueue: true, seed: 1, start: startSystem("amqp")})},
 		{"partitions-redis", 100, 0, fedLoad(fedInput{isQueue: true, seed: 1, start: startSystem("redis")})},
@@ -50,11 +50,6 @@ type fedInput struct {
 
 func startSystem(name string) func(*program) endpoints {
 	return systems[slices.IndexFunc(systems, func(s system) bool { return s.name == name })].start
-}
-
-func startObjectFolder(p *program) endpoints {
-	folder := fmt.Sprintf("object_store: {url: %q, format: raw", "file://"+p.TempDir())
-	return endpoints{in: folder + "}", out: folder + ", name_by: write_time}"}
 }
 
 func startMongoQueue(p *program) endpoints {
@@ -203,4 +198,20 @@ func (w *work) filePattern(ctx context.Context, size int) (partitionLoad, error)
 		trickle:     func(count int) error { return writeSlowly(ctx, count, appendNote) },
 		holdBacklog: whileFrozen(ctx, size, func(count int) error { return writeAtOnce(ctx, count, appendNote) }),
 	}, writeAtOnce(ctx, size, appendNote)
+}
+
+// objectFolder returns a route that reads an object for each record. Parts of mqb would all be in one partition.
+func (w *work) objectFolder(ctx context.Context, size int) (partitionLoad, error) {
+	dir, err := os.MkdirTemp(w.dir, "objects-")
+	last := 0
+	addNote := func(int) error {
+		last++
+		return os.WriteFile(filepath.Join(dir, fmt.Sprintf("%d.jsonl", last)), append(newNote(last), '\n'), 0o600)
+	}
+
+	return partitionLoad{
+		routes:      fmt.Sprintf("notes: {input: {object_store: {url: %q, format: raw, partitions: %d}}, output: null}\n", "file://"+dir, size),
+		trickle:     func(count int) error { return writeSlowly(ctx, count, addNote) },
+		holdBacklog: whileFrozen(ctx, size, func(count int) error { return writeAtOnce(ctx, count, addNote) }),
+	}, err
 }
