@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -214,7 +215,7 @@ func Type() connectors.Type {
 		},
 		Manual: connectors.Manual{Guide: "mongodb.md", TestedAgainst: "MongoDB 8.3"},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
-			return &source{client: client{config: config.(*Config), spec: site.Spec}}, nil
+			return &source{client: client{config: config.(*Config), spec: site.Spec}, claimTurns: wait.NewQueue(1, slowClaim)}, nil
 		},
 		NewSink:  newSink,
 		Diagnose: dial.Diagnose,

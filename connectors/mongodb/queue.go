@@ -3,6 +3,7 @@ package mongodb
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ const (
 	lockTime = time.Minute
 	// claimRows is how many documents a reader claims at once.
 	claimRows = 500
+	// slowClaim is how long a claim may hold up the other readers on its node.
+	slowClaim = 10 * time.Second
 
 	fieldLock  = "locked_until"
 	fieldClaim = "claimed_by"
@@ -105,10 +108,19 @@ func (q *queue) Receive(ctx context.Context, mayWait bool) (*delivery.Message[ta
 // claimInTime claims documents even if the deadline of ctx passes meanwhile: a slow server isn't an
 // empty queue.
 func (q *queue) claimInTime(ctx context.Context) error {
-	ctx, cancel := q.life.Extend(ctx, writeTimeout)
+	q.isEmpty = false
+	ctx, stop := q.life.Extend(ctx, math.MaxInt64)
+	defer stop()
+
+	endTurn, err := q.source.claimTurns.Turn(ctx)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
+
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
-	q.isEmpty = false
 	filter, err := q.source.receiveQuery()
 	if err != nil {
 		return err

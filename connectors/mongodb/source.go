@@ -33,6 +33,8 @@ const metaDocumentID = "mongodb.document_id"
 type source struct {
 	client
 	meter backlogMeter
+	// claimTurns lets the readers of a queue claim one at a time. Otherwise all would compete for its first documents.
+	claimTurns *wait.Queue
 }
 
 var (

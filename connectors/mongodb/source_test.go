@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -267,6 +268,38 @@ func TestADroppedCollectionIsAGap(t *testing.T) {
 
 		return
 	}
+}
+
+// Readers that compete for the same documents get a few each, and the server does the work of all claims for them.
+func TestReadersOnOneNodeClaimDifferentDocuments(t *testing.T) {
+	t.Parallel()
+	const readers, claimRows = 8, 500
+	server := harness.Mongo(t)
+	db := server.NewDatabase(t)
+	if _, err := db.Collection("c").InsertMany(t.Context(), slices.Repeat([]bson.M{{"n": 1}}, readers*claimRows)); err != nil {
+		t.Fatal(err)
+	}
+
+	shared, all := newSource(t, server.URL(""), db, "consume: delete"), []connectors.Reader{}
+	for range readers {
+		all = append(all, openReader(t, shared, message.Position{}, func(c *connectors.Claim) { c.Spec.BatchSize = claimRows }))
+	}
+
+	var reads sync.WaitGroup
+	for _, reader := range all {
+		reads.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+
+			if batch, err := reader.Read(ctx); err != nil {
+				t.Error(err)
+			} else if batch.Len() != claimRows {
+				t.Errorf("claimed %d documents, want %d", batch.Len(), claimRows)
+			}
+		})
+	}
+
+	reads.Wait()
 }
 
 // Regression of other bridges: readers that claimed at the same time got the same documents.
