@@ -27,8 +27,8 @@ const (
 
 	// quickBytes bounds the response for partitions that are behind. Their readers have acquired its memory.
 	quickBytes = 3 << 20
-	// pollBytes bounds the response for partitions at their end.
-	pollBytes = 1 << 20
+	// These bound the response for partitions at their end, which has no memory from the budget until it arrives.
+	pollBytesEach, maxPollBytes = 64 << 10, 1 << 20
 	// maxPinned is how many times its own size a reader's part of a response may keep alive. A smaller part is copied.
 	maxPinned = 4
 	// partitionHeaderBytes is about what a response has for a partition without records.
@@ -227,8 +227,10 @@ func (l *lanes) chooseQuick(takesLate bool) (asks []*ask, maxBytes int32, hasLat
 		}
 	}
 
-	return onePerPartition(asks), max(maxBytes, pollBytes), hasLate
+	return onePerPartition(asks), max(maxBytes, pollBytes(asks)), hasLate
 }
+
+func pollBytes(asks []*ask) int32 { return int32(min(len(asks)*pollBytesEach, maxPollBytes)) }
 
 func isDone(a *ask) bool { return a.isDone }
 
@@ -255,7 +257,7 @@ func (l *lanes) pollEnds() {
 		}
 
 		began := time.Now()
-		answered := l.fetch(l.pollClient, asks, fetchWait, pollBytes, &session)
+		answered := l.fetch(l.pollClient, asks, fetchWait, pollBytes(asks), &session)
 		l.endPoll(asks)
 
 		switch {
