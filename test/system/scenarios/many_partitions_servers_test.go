@@ -5,6 +5,7 @@ package scenarios
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,13 +26,14 @@ func TestOperatorsWorkWithFiveThousandPartitionsOnADefaultEtcd(t *testing.T) {
 	cluster.TTL = time.Minute // a busy machine must not end the lease, since records would be repeated
 	fleettest.Start(t, cluster, "n1")
 	for i := range partitions {
-		fleettest.CSV(t, cluster.Dir, fmt.Sprintf("in/%04d.csv", i), 1+i, 1)
+		fleettest.Write(t, cluster.Dir, fmt.Sprintf("in/%04d.csv", i), fmt.Sprintf("id,name\n%d,one,too many\n%[1]d,good\n", i))
 	}
 
 	// Unlike Fleet.Ctl, this has no time limit.
+	server := "n1"
 	ctl := func(args ...string) string {
 		t.Helper()
-		out, err := fleet.Run(t.Context(), filepath.Join(cluster.Bin, "mqbctl"), append([]string{"--server", cluster.Addr("n1")}, args...)...)
+		out, err := fleet.Run(t.Context(), filepath.Join(cluster.Bin, "mqbctl"), append([]string{"--server", cluster.Addr(server)}, args...)...)
 		fleettest.Must(t, err)
 		return string(out)
 	}
@@ -55,9 +57,14 @@ func TestOperatorsWorkWithFiveThousandPartitionsOnADefaultEtcd(t *testing.T) {
 		})
 	}
 
-	fleettest.Apply(t, cluster, fmt.Sprintf("routes:\n  r:\n    input: {file: {path: %q, format: csv}}\n    output: {\"null\": {}}\n    shared_storage: true\n",
-		filepath.Join(cluster.Dir, "in", "*.csv")))
-	awaitAll(lease.StateDone, "1")
+	route := fmt.Sprintf(`routes:
+  r:
+    input: {file: {path: %q, format: csv, csv: {on_mismatch: fail}}}
+    output: {"null": {}, middlewares: [{dlq: {endpoint: {file: {path: %q}}}}]}
+    shared_storage: true
+`, filepath.Join(cluster.Dir, "in", "*.csv"), filepath.Join(cluster.Dir, "letters.jsonl"))
+	fleettest.Apply(t, cluster, route)
+	awaitAll(lease.StateDone, "2")
 
 	for command, want := range map[string]string{
 		"routes":             "5000/5000",
@@ -66,22 +73,63 @@ func TestOperatorsWorkWithFiveThousandPartitionsOnADefaultEtcd(t *testing.T) {
 		"leases r --history": "4999.csv",
 		"checkpoint show r":  "4999.csv",
 		"doctor":             "5000 done",
+		"dlq list r":         "5000",
+		"dlq show r":         "one,too many",
+		"events":             ".csv",
 	} {
 		if out := ctl(strings.Fields(command)...); !strings.Contains(out, want) {
 			t.Errorf("mqbctl %s lacks %q: %.1000s", command, want, out)
 		}
 	}
 
+	// The buttons of the console send the same requests as the commands.
+	for path, want := range map[string]string{"/": "5,000", "/routes/r": "5,000 partitions", "/leases": "0000.csv", "/cluster": "5,000", "/dead-letters?route=r": "5,000"} {
+		if page, err := cluster.Get(t.Context(), path); err != nil || !strings.Contains(string(page), want) {
+			t.Errorf("the page %s lacks %q: %v\n%.9000s", path, want, err, page)
+		}
+	}
+
+	if out := ctl("dlq", "purge", "r", "--yes"); !strings.Contains(out, "5000") {
+		t.Errorf("mqbctl dlq purge: %s", out)
+	}
+
+	fleettest.Apply(t, cluster, route+"    batch_size: 10\n")
+	ctl("rollback", "r")
+	awaitAll(lease.StateDone, "2")
+
+	fleettest.Must(t, cluster.Start("n2"))
+	fleettest.Must(t, cluster.Active(t.Context(), 2))
+	ctl("drain", "n1", "--timeout", "10m")
+	ctl("undrain", "n1")
+	cluster.Terminate("n2")
+	<-cluster.Exited("n2")
+	awaitAll(lease.StateDone, "2")
+
 	ctl("checkpoint", "reset", "r", "--yes")
-	awaitAll(lease.StateDone, "1")
+	awaitAll(lease.StateDone, "2")
 
 	ctl("pause", "r", "--timeout", "10m")
-	awaitAll(lease.StatePaused, "1")
+	awaitAll(lease.StatePaused, "2")
 	ctl("checkpoint", "adopt", "r", "--store", "file://"+filepath.Join(cluster.Dir, "positions"), "--yes")
 	ctl("resume", "r")
-	awaitAll(lease.StateDone, "1")
+	awaitAll(lease.StateDone, "2")
 
 	if out := ctl("delete", "r", "--purge"); !strings.Contains(out, "r: deleted") {
 		t.Errorf("mqbctl delete --purge: %s", out)
+	}
+
+	// Now the files are on the disk of a node that is then lost.
+	fleettest.Apply(t, cluster, strings.Replace(route, "shared_storage: true", "shared_storage: false", 1))
+	awaitAll(lease.StateDone, "2")
+	cluster.Terminate("n1")
+	<-cluster.Exited("n1")
+	fleettest.Must(t, os.RemoveAll(filepath.Join(cluster.Dir, "in")))
+
+	server = "n2"
+	fleettest.Must(t, cluster.Start(server))
+	fleettest.Must(t, cluster.Active(t.Context(), 1))
+	ctl("nodes", "remove", "n1", "--yes")
+	if out := ctl("leases"); strings.Contains(out, ".csv") {
+		t.Errorf("partitions of the removed node are left: %.1000s", out)
 	}
 }
