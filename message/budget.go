@@ -32,7 +32,7 @@ const DefaultBudget = 128 << 20
 
 // NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget {
-	return &Budget{size: size, sem: semaphore.NewWeighted(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}}}
+	return &Budget{size: size, sem: semaphore.NewWeighted(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}, dropped: droppedSpares{}}}
 }
 
 // Share returns a share of the budget for one run. Close returns all memory that the

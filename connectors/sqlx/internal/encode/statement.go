@@ -129,6 +129,9 @@ func (e *StatementEncoder) UseBinary() {
 func (e *StatementEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte, RowKind, error) {
 	dst, kind, err := e.encodeRow(dst, batch, i)
 	e.converter.Rounded.End(err)
+	if e.fields != nil {
+		clear(e.fields.raw) // or an idle run would keep its last batch alive
+	}
 
 	return dst, kind, err
 }
