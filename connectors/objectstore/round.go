@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/internal/logging"
 )
 
-// round finds the unread objects of a partition, with one page in memory. It lists the prefix twice. The
+// round finds the unread objects of a partition, with up to two pages in memory. It lists the prefix twice. The
 // survey decides what to read, and the second listing returns those objects in the order of their keys.
 // A prefix with one page, or with nothing new, is listed once.
 type round struct {
