@@ -42,6 +42,8 @@ import (
 //	CheckpointedReader         Reader        has its positions stored, although it declares redelivery
 //	Finisher                   Reader        waits until its acknowledgements have taken effect
 //	WaitCounter                Reader        isn't idle while it waits for memory
+//	idle.Source*               Source        lets its partitions sleep at their end
+//	idle.Reader*               Reader        says whether it still has work there
 //
 // What happens to a write that is repeated after a crash?
 //

@@ -24,7 +24,7 @@ var floors = [][]string{
 	{"checkpoint"},
 	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget"},
 	{"crypt", "folders", "replica", "tracing", "typed"},
-	{"connectors", "middleware"},
+	{"connectors", "idle", "middleware"},
 	{"actors"},
 	{"cluster"},
 	{"."},

@@ -1,0 +1,36 @@
+package filesource
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/idle"
+)
+
+var _ idle.Source = (*Source)(nil)
+
+// Stamp implements idle.Source. It leaves out the device, whose number differs between nodes and restarts.
+func (s *Source) Stamp(p connectors.Partition) (string, error) {
+	if s.IsPipe || s.isNested || IsJoined(p) {
+		return "", nil
+	}
+
+	name, err := s.FilePath(p)
+	if err != nil {
+		return "", err
+	}
+
+	var info unix.Stat_t
+	switch err := unix.Stat(name, &info); {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR):
+		return idle.Gone, nil
+	case err != nil:
+		return "", fmt.Errorf("file source: stat %s: %w", name, err)
+	}
+
+	return fmt.Sprintf("%x:%x:%x:%x", info.Ino, info.Size, info.Mtim.Nano(), info.Ctim.Nano()), nil
+}

@@ -1,0 +1,33 @@
+// Package idle has the contract of inputs whose partitions may sleep at their end, such as files.
+//
+// A sleeping partition has no run. It keeps the stamp that its source gave before the last read, and any
+// other stamp wakes it. A partition that sleeps with the stamp Gone, and that its source doesn't list, retires.
+// It keeps only its checkpoint record, so it continues there if it is listed again.
+package idle
+
+import "github.com/mqbridge/mqb/connectors"
+
+// Gone is the stamp of a partition whose data doesn't exist.
+const Gone = "gone"
+
+// Source is a connectors.Source whose partitions may sleep. Its readers must implement Reader.
+type Source interface {
+	// Stamp returns a short text that changes whenever a new run might find something to do. It is ""
+	// if the partition must not sleep. Stamp is cheap, and also works after Close.
+	Stamp(partition connectors.Partition) (string, error)
+}
+
+// Reader is a connectors.Reader of a Source.
+type Reader interface {
+	// IdleState is called by the goroutine that reads, after each Read that has returned ErrEndOfInput.
+	IdleState() State
+}
+
+// State describes a reader at the end of its input.
+type State struct {
+	// IsBusy means that the reader has work left that a change of the stamp wouldn't announce. For example,
+	// it has yet to delete its file. The partition stays awake.
+	IsBusy bool
+	// Waits tells an operator why the input has data that isn't read, and what to do. It must not quote the data.
+	Waits string
+}
