@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -33,6 +34,7 @@ type RotatedLog struct {
 	claim     connectors.Claim
 	path      string // the path that the writer writes to
 	rechecked bool   // current was read again after a later file had records
+	isRenamed bool   // at its last end, current was one of the rotated files
 
 	mu      sync.Mutex // guards the fields below: only Read changes them, but Lag and Close use them
 	current *records.Reader
@@ -123,6 +125,8 @@ func (l *RotatedLog) nextFile() (f *os.File, waiting bool, err error) {
 		return nil, false, err
 	}
 
+	l.isRenamed = false
+
 	// An idle file gets here twice a second, so don't list its directory without a reason.
 	if live, err := os.Stat(l.path); err == nil && os.SameFile(live, at) {
 		return nil, false, nil
@@ -133,6 +137,7 @@ func (l *RotatedLog) nextFile() (f *os.File, waiting bool, err error) {
 		return nil, false, err
 	}
 
+	l.isRenamed = slices.ContainsFunc(files, func(file logFile) bool { return os.SameFile(file.info, at) })
 	newest := &files[len(files)-1]
 	if os.SameFile(newest.info, at) || newest.isLive && len(files) == 1 && linkCount(at) == 0 {
 		return nil, false, nil // no rotation: another file has replaced this one
@@ -197,6 +202,18 @@ func (l *RotatedLog) switchReader(next *records.Reader) error {
 	}
 
 	return before.Close()
+}
+
+// IdleState implements idle.Reader. The stamp describes only the live file, but the writer may still
+// write to a file that was renamed.
+func (l *RotatedLog) IdleState() idle.State {
+	var state idle.State
+	if current, ok := any(l.current).(idle.Reader); ok {
+		state = current.IdleState()
+	}
+
+	state.IsBusy = state.IsBusy || l.isRenamed
+	return state
 }
 
 // Settle implements connectors.Reader. There is nothing to do for a log.

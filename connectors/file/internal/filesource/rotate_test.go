@@ -210,6 +210,29 @@ func TestALogThatWasRotatedWhileNobodyReadLosesAndRepeatsNothing(t *testing.T) {
 	})
 }
 
+func TestALogIsBusyOnlyWhileItFollowsARenamedFile(t *testing.T) {
+	t.Parallel()
+	l := newWrittenLog(t, false)
+	r := l.reader("app.log")
+	r.start()
+	expect := func(when string, isBusy bool) {
+		t.Helper()
+		r.readTo(l.lines, true)
+		if got := r.r.(*RotatedLog).IdleState().IsBusy; got != isBusy {
+			t.Fatalf("%s: IsBusy is %v", when, got)
+		}
+	}
+
+	l.write(3)
+	expect("at the end of the live file", false)
+	l.rotate()
+	expect("after a rotation", true)
+	l.write(3)
+	expect("in the next file", false)
+	must(t, os.Rename(l.path, filepath.Join(t.TempDir(), "app.log")))
+	expect("after the file was moved away", false)
+}
+
 func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
