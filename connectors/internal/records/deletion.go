@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,7 +27,7 @@ type deletionState struct {
 // Settle implements connectors.Reader. With delete: true, a file that was settled to its end is
 // deleted.
 func (r *Reader) Settle(_ context.Context, p message.Position) error {
-	if !r.input.Config.Delete {
+	if !fileconfig.TakesFiles(r.input.Config) {
 		return nil
 	}
 
@@ -48,7 +49,7 @@ func (r *Reader) Finish(context.Context) error {
 
 // markEnd notes whether the file ends at the reader's position.
 func (r *Reader) markEnd(ended bool) {
-	if !r.input.Config.Delete {
+	if !fileconfig.TakesFiles(r.input.Config) {
 		return
 	}
 

@@ -64,6 +64,7 @@ type Reader struct {
 	position        Position // of the next record
 	positionChecked bool     // a record begins where this run began
 	wasAtEnd        bool     // the last Read reached the end of the file
+	hasRest         bool     // an unfinished record follows that end
 	hasBuffers      bool     // the file was read since dropBuffers
 	heldError       error    // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
@@ -269,7 +270,7 @@ func (r *Reader) Read(ctx context.Context) (*message.Batch, error) {
 			}
 		}
 
-		r.wasAtEnd = true
+		r.wasAtEnd, r.hasRest = true, rest > 0 || torn
 		if err := r.checkHead(); err != nil {
 			return nil, err
 		}

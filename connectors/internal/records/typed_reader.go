@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
@@ -46,7 +47,8 @@ type TypedReader struct {
 	pool     *message.Pool
 	decoder  typedDecoder
 
-	deletion typedDeletion
+	isIncomplete bool // the last Read has found an unfinished file
+	deletion     typedDeletion
 }
 
 var _ connectors.WaitCounter = (*TypedReader)(nil)
@@ -97,12 +99,13 @@ func (r *TypedReader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	r.closeFile()
+	r.isIncomplete = errors.Is(err, container.ErrIncomplete)
 	switch {
 	case errors.Is(err, io.EOF):
 		r.position.AtEnd = true
 		r.lag.Store(0)
 		r.markFinished()
-	case !errors.Is(err, container.ErrIncomplete) || r.input.IsPipe:
+	case !r.isIncomplete || r.input.IsPipe:
 		return nil, err
 	case r.claim.Spec.ExitOnEmpty:
 		return nil, &connectors.Error{Class: connectors.ClassData, Err: err, Hint: "to wait for its writer, remove exit_on_empty, or copy with --drain=false"}
@@ -335,7 +338,7 @@ func (r *TypedReader) markFinished() {
 // position says that it was read. The caller holds deletion.mu.
 func (r *TypedReader) deleteFinished() error {
 	state := &r.deletion
-	if !r.input.Config.Delete || state.finished == nil || state.settled < max(state.records, 1) {
+	if !fileconfig.TakesFiles(r.input.Config) || state.finished == nil || state.settled < max(state.records, 1) {
 		return nil
 	}
 

@@ -30,7 +30,7 @@ func IsJoined(p connectors.Partition) bool { return p.Attributes[attrJoined] != 
 func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
 	files, err := s.listFiles(ctx, true)
 	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
-	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || s.Config.Delete || s.isNested {
+	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || fileconfig.TakesFiles(s.Config) || s.isNested {
 		return files, err
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -241,7 +242,7 @@ func (l *RotatedLog) Close() error {
 // moved is false, it opened the file at the path, which the caller has to check.
 func (s *Source) locateFile(live, recorded string) (f *os.File, moved bool, err error) {
 	f, err = disk.OpenRegular(s.Spec.Access, live)
-	if recorded == "" || s.Config.Delete || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if recorded == "" || fileconfig.TakesFiles(s.Config) || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return f, false, err
 	}
 
@@ -270,7 +271,7 @@ func (s *Source) locateFile(live, recorded string) (f *os.File, moved bool, err 
 // read as part of that log. Between two steps of a rotation the log itself may be missing, so the
 // source remembers its name.
 func (s *Source) withoutRotated(names []string) []string {
-	if s.Config.Delete {
+	if fileconfig.TakesFiles(s.Config) {
 		return names
 	}
 
@@ -294,7 +295,7 @@ func (s *Source) withoutRotated(names []string) []string {
 // firstFile returns where to begin a log that was never read: the oldest file that the configured
 // path matches.
 func (s *Source) firstFile(live string) string {
-	if s.glob == "" || s.Config.Delete {
+	if s.glob == "" || fileconfig.TakesFiles(s.Config) {
 		return live
 	}
 

@@ -25,6 +25,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -214,7 +215,7 @@ func (s *Source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	r, err := s.readFile(f, claim, at)
-	if err != nil || s.Config.Delete {
+	if err != nil || fileconfig.TakesFiles(s.Config) {
 		return r, err
 	}
 
@@ -303,6 +304,9 @@ func (DeletedFile) Read(ctx context.Context) (*message.Batch, error) {
 }
 
 func (DeletedFile) Settle(context.Context, message.Position) error { return nil }
+
+// IdleState implements idle.Reader.
+func (DeletedFile) IdleState() idle.State { return idle.State{} }
 
 func (DeletedFile) Lag() int64 { return 0 }
 
