@@ -2,6 +2,7 @@ package actors
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -20,6 +21,9 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 		return err
 	}
 
+	claim.RecordOf = func(ctx context.Context, partition string) (checkpoint.Record, error) {
+		return a.loadRecordOf(ctx, rt.store, partition)
+	}
 	options := claimOptions{identify: func(ctx context.Context, recorded string) (string, error) {
 		identity, err := rt.source.Identify(ctx, claim.Partition, recorded)
 		return identity, cause.At(cause.Input, err)
@@ -117,9 +121,30 @@ func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *rou
 }
 
 // recordKey returns the key of the record of a leg.
-func (a *attempt) recordKey(leg string) string {
+func (a *attempt) recordKey(leg string) string { return a.recordKeyOf(a.want.Partition.ID, leg) }
+
+func (a *attempt) recordKeyOf(partition, leg string) string {
 	return checkpoint.Key{Cluster: a.node.cfg.ClusterName, RouteUID: a.route.UID, Partitioning: partitioning,
-		Partition: a.want.Partition.ID, Leg: leg}.String()
+		Partition: partition, Leg: leg}.String()
+}
+
+// loadRecordOf implements connectors.Claim.RecordOf.
+func (a *attempt) loadRecordOf(ctx context.Context, store checkpoint.Store, partition string) (checkpoint.Record, error) {
+	record, err := store.Load(ctx, a.recordKeyOf(partition, connectors.LegOut))
+	if locked, ok := errors.AsType[*checkpoint.LockedError](err); ok {
+		record, err = locked.Committed, nil
+	}
+
+	switch {
+	case errors.Is(err, checkpoint.ErrNotFound):
+		return checkpoint.Record{}, nil
+	case err != nil:
+		return checkpoint.Record{}, fmt.Errorf("read the checkpoint of partition %s: %w", partition, err)
+	case record.Tombstone || record.Series != a.route.Series:
+		return checkpoint.Record{}, nil
+	}
+
+	return record, nil
 }
 
 // claimOptions are the parts of a claim that only some records have.

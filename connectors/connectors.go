@@ -86,6 +86,9 @@ type Claim struct {
 	// MayResume reports whether this cluster may run a partition again, of this route or another one.
 	// It may be nil.
 	MayResume func(ctx context.Context, routeUID, partition string) (bool, error)
+	// RecordOf returns the committed record of another partition of the route, or a zero one if that
+	// has none in this series. It may be nil.
+	RecordOf func(ctx context.Context, partition string) (checkpoint.Record, error)
 	// Dropped counts the fields that readers and writers leave out of records.
 	Dropped *DroppedFields
 	// Rounded counts a value whose negligible digits an output has rounded, and logs its column once. It is
