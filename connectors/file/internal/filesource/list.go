@@ -1,13 +1,16 @@
 package filesource
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/bmatcuk/doublestar/v4"
 
@@ -48,14 +51,14 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 	}
 
 	var names []string
-	options := []doublestar.GlobOption{doublestar.WithFilesOnly(), doublestar.WithNoHidden()}
+	options := []doublestar.GlobOption{doublestar.WithFilesOnly(), doublestar.WithNoHidden(), doublestar.WithFailOnIOErrors()}
 	if strings.Contains(s.glob, "**") {
 		// A link to a parent directory would be followed again and again, and its files would
 		// be read many times.
 		options = append(options, doublestar.WithNoFollow())
 	}
 
-	err := doublestar.GlobWalk(os.DirFS(s.root), s.glob, func(p string, d fs.DirEntry) error {
+	err := doublestar.GlobWalk(listedFS{s.folder, s}, s.glob, func(p string, d fs.DirEntry) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
@@ -78,7 +81,7 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 		return nil
 	}, options...)
 	if err != nil {
-		return nil, fmt.Errorf("file source: list %s: %w", s.Config.Path, err)
+		return nil, disk.ClassifyError(fmt.Errorf("file source: list %s: %w", s.Config.Path, err))
 	}
 
 	if groupsLogs && !s.Config.IsTyped() {
@@ -91,4 +94,44 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 	}
 
 	return out, nil
+}
+
+// listedFS decides which errors fail a listing. The walk skips a path that doesn't exist, and stops
+// at any other error.
+type listedFS struct {
+	fs.FS
+	source *Source
+}
+
+// ReadDir implements fs.ReadDirFS.
+func (l listedFS) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := fs.ReadDir(l.FS, name)
+	return entries, l.translateError(name, err)
+}
+
+// Stat implements fs.StatFS.
+func (l listedFS) Stat(name string) (fs.FileInfo, error) {
+	info, err := fs.Stat(l.FS, name)
+	if err != nil && name != "." && doublestar.MatchUnvalidated(l.source.glob, name) {
+		if link, err := fs.Lstat(l.FS, name); err == nil {
+			return link, nil // a broken link, which fails only its own partition
+		}
+	}
+
+	return info, l.translateError(name, err)
+}
+
+func (l listedFS) translateError(name string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case name == "." && errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s has disappeared", l.source.root)
+	case name != "." && (errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)):
+		return fs.ErrNotExist
+	case errors.Is(err, fs.ErrPermission) && strings.Contains("/"+name+"/", "/lost+found/"):
+		return fs.ErrNotExist // the root of a mount has this folder, and only root may read it
+	}
+
+	return fmt.Errorf("read %s: %w", path.Join(l.source.root, name), cmp.Or(errors.Unwrap(err), err))
 }

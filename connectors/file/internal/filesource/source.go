@@ -43,6 +43,7 @@ type Source struct {
 	node      string      // this node's name
 	root      string      // static part of the path
 	glob      string      // the rest, with slashes; "" for a single file
+	folder    fs.FS       // root, for a pattern
 	opened    atomic.Bool // by an earlier run
 	knownLogs sync.Map    // names of logs that were listed; see withoutRotated
 	listings  listings
@@ -69,6 +70,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 		}
 
 		s.root, s.glob = doublestar.SplitPattern(p)
+		s.folder = os.DirFS(s.root)
 	} else {
 		s.root = path.Dir(p)
 	}
