@@ -52,6 +52,8 @@ type attempt struct {
 
 	drain           wait.Lifetime // ends to request a soft stop
 	pipelineStarted atomic.Bool   // the pipeline runs, and handles drain itself
+	wantsSleep      atomic.Bool   // the drain is for that
+	onlySleeps      bool          // the last run has ended with its input, and no new one begins
 
 	acquireSent     bool         // an acquire request was sent
 	owned           *lease.Owned // set once acquired
@@ -75,6 +77,8 @@ type outcome struct {
 	// promisesKept means that an older generation has finished its parts, or its outputs have caught up. The
 	// current generation starts at once.
 	promisesKept bool
+	// sleptAt is the revision at which the partition began to sleep, or 0.
+	sleptAt int64
 	// ran means that the pipeline was started.
 	ran bool
 	// progressed means that the run committed something, or ran for give_up_after. It
@@ -108,6 +112,13 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	}
 
 	defer leave()
+	if a.onlySleeps {
+		out = outcome{class: connectors.ClassStopped, inputEnded: true, keyKept: true}
+		a.sleepIfIdle(ctx, &out)
+		return out
+	}
+
+	a.view.input.Store(nil)
 	out.secrets = a.route.Spec.SecretsVersion()
 	func() {
 		defer func() {
@@ -122,13 +133,19 @@ func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	if out.isFailure() {
 		out.cause, out.retryConnected = a.node.cfg.Registry.Diagnose(out.err), a.retry.isRetry && !a.couldNotConnect && !out.progressed
 		a.view.noteFailure(out.cause)
+		a.node.mu.Lock()
+		a.node.dropRuntime(a.route.Name)
+		a.node.mu.Unlock()
 	}
 
 	if out.class == connectors.ClassFenced && a.owned != nil {
 		a.noteRefusal(out.err)
 	}
 
-	a.settleOwnership(&out)
+	if out.err != nil || !a.sleepIfIdle(ctx, &out) {
+		a.settleOwnership(&out)
+	}
+
 	return out
 }
 
@@ -326,6 +343,9 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, gate func() error, o
 	a.hasClaimed = true
 	err = a.openAndRun(ctx, opening, c, started, out)
 	a.reportBlocker(ctx, c.rt, err)
+	if err == nil && a.wantsSleep.Load() {
+		a.holdRuntime(ctx)
+	}
 
 	return c.describeError(err)
 }
@@ -389,7 +409,7 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		return err
 	}
 
-	if run.Reader, err = a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, run.Aside.ReaderClaim(run.Claim)); err != nil {
+	if run.Reader, err = a.openReader(ctx, rt, run.Aside.ReaderClaim(run.Claim)); err != nil {
 		run.Output.Close()
 		closeChains(run.Middlewares)
 		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))

@@ -25,6 +25,8 @@ const initialInbox = 8
 // pid is the address of an actor.
 type pid = *actor.PID
 
+type atomicPID = atomic.Pointer[actor.PID]
+
 // receiver handles one message. self is the receiving actor.
 type receiver func(self pid, msg any)
 

@@ -75,7 +75,7 @@ func (a *partitionActor) emitRunEnd(out outcome) {
 	switch out.class {
 	case connectors.ClassStopped:
 		kind = EventHandedOff
-		if out.inputEnded {
+		if out.inputEnded || out.sleptAt != 0 {
 			kind = EventDone
 		}
 	case connectors.ClassSuspended:
@@ -100,6 +100,10 @@ func (a *attempt) describeEnd(out *outcome) string {
 		switch {
 		case out.inputEnded:
 			return "done: the input ended"
+		case out.sleptAt != 0:
+			return endAsleep
+		case a.wantsSleep.Load():
+			return "released: the input changed before the partition could sleep"
 		case out.promisesKept:
 			return "released: the parts of an older generation are finished"
 		}

@@ -12,6 +12,12 @@ import (
 func (n *Node) FieldReports() map[string]lease.FieldReport {
 	n.mu.Lock()
 	views, routes := slices.Collect(maps.Values(n.views)), n.routes
+	for _, sum := range n.sums {
+		if sum.last != nil {
+			views = append(views, sum.last)
+		}
+	}
+
 	n.mu.Unlock()
 
 	byRoute, now := map[string][]lease.FieldReport{}, time.Now()

@@ -35,6 +35,8 @@ type Desired struct {
 	Partition     lease.Partition
 	Assignment    lease.Assignment
 	AssignmentRev int64
+	// PartitionRev is the ModRevision of the partition's key.
+	PartitionRev int64
 }
 
 // Config configures the actors of a node. Timing, Draining, Observe, OnLeave and MeasureLag
@@ -66,6 +68,10 @@ type Config struct {
 	MeasureLag time.Duration
 	// HasAPI means that mqbctl can reach the node. It only affects hints.
 	HasAPI bool
+	// MaySleep reports whether idle partitions may sleep now. nil means never.
+	MaySleep func() bool
+	// KeepAwake lets only partitions sleep whose input is gone.
+	KeepAwake bool
 }
 
 // Timing holds the deadlines of supervision. Zero values mean the defaults.
@@ -115,6 +121,7 @@ type Node struct {
 	acquiring       chan struct{} // has a token for each acquire in progress
 	acquires        atomic.Int64  // in progress or waiting
 	queuedStarts    atomic.Int64
+	sleeping        sync.Once // see startSleeping
 
 	mu             sync.Mutex
 	routes         map[string]Route
@@ -123,6 +130,8 @@ type Node struct {
 	views          map[partitionKey]*partitionView
 	activeAttempts map[partitionKey]chan struct{} // closed when the attempt has ended
 	starts         map[string]*startQueue         // by route
+	sums           map[string]sleepSum            // by route
+	heldRuntimes   map[string]func()              // releases them, by route; see holdRuntime
 	changed        wait.Signal
 }
 
@@ -138,6 +147,7 @@ func New(cfg Config) (*Node, error) {
 
 	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg), unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
 		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}, starts: map[string]*startQueue{}}
+	node.sums, node.heldRuntimes = map[string]sleepSum{}, map[string]func(){}
 	node.acquiring = make(chan struct{}, maxAcquiring)
 	node.ctx, node.cancel = context.WithCancel(context.Background())
 	a := &nodeActor{node: node, children: map[string]*routeChild{}}
@@ -157,6 +167,7 @@ func New(cfg Config) (*Node, error) {
 func (n *Node) SetDesired(routes map[string]Route, want []Desired) {
 	n.mu.Lock()
 	if !n.stopped {
+		n.forgetSleepers(routes)
 		n.routes, n.desired = routes, want
 	}
 
@@ -177,12 +188,17 @@ func (n *Node) Status() []lease.PartitionStatus {
 	return out
 }
 
-// Runs returns the counters of all partitions, for metrics.
+// Runs returns the counters of all partitions, for metrics. A route whose partitions have slept has one more
+// Run, with their sum.
 func (n *Node) Runs() []Run {
 	n.mu.Lock()
 	views := maps.Clone(n.views)
+	out := make([]Run, 0, len(views)+len(n.sums))
+	for _, sum := range n.sums {
+		out = append(out, sum.run)
+	}
+
 	n.mu.Unlock()
-	out := make([]Run, 0, len(views))
 	for _, view := range views {
 		out = append(out, view.runInfo())
 	}
@@ -205,6 +221,9 @@ type Run struct {
 	RoundedValues map[string]int64
 	// FilterRemovals counts the deletes that filters and switches made of changes that didn't match.
 	FilterRemovals int64
+	// Sleeps is 0 for a partition that is awake. OnLeave gets 1 for one that has begun to sleep. In the sum
+	// of a route, which has no Status.Partition, it counts those.
+	Sleeps int
 }
 
 // Changed returns a channel that is closed when a status changes. Call it before reading
@@ -221,11 +240,20 @@ func (n *Node) addView(view *partitionView) {
 }
 
 func (n *Node) dropView(view *partitionView) {
+	run := view.runInfo()
+	if view.isAsleep.Load() {
+		run.Sleeps = 1
+	}
+
 	if n.cfg.OnLeave != nil {
-		n.cfg.OnLeave(view.runInfo()) // before Stop can notice that the partition is gone
+		n.cfg.OnLeave(run) // before Stop can notice that the partition is gone
 	}
 
 	n.mu.Lock()
+	if run.Sleeps > 0 {
+		n.addSleeper(view, run)
+	}
+
 	if n.views[view.key] == view {
 		delete(n.views, view.key)
 	}

@@ -64,6 +64,7 @@ type runState struct {
 	restart     bool               // start the new generation after this attempt
 	keyHeld     bool               // the owner key may be ours, although no attempt is running
 	inputEnded  bool
+	sleptAt     int64  // see outcome
 	previousEnd string // how the last run ended, for the history
 	outdated    bool   // the route changed during the last attempt, which may fix its error
 	retry       retryState
@@ -89,11 +90,14 @@ func (a *partitionActor) receive(self pid, msg any) {
 
 	switch msg := msg.(type) {
 	case startPartition:
+		a.view.actor.Store(self)
 		a.startAttempt()
 	case updatePartition:
 		a.applyUpdate(msg)
 	case stopPartition:
 		a.requestStop()
+	case sleepRequest:
+		a.beginSleep()
 	case attemptEnded:
 		if msg.attempt == a.run.attempt {
 			a.handleEnd(msg.outcome)
@@ -113,13 +117,16 @@ func (a *partitionActor) receive(self pid, msg any) {
 	}
 }
 
-func (a *partitionActor) startAttempt() {
+func (a *partitionActor) startAttempt() { a.launchAttempt(false) }
+
+func (a *partitionActor) launchAttempt(onlySleeps bool) {
 	a.wakeup++
-	a.run.inputEnded = false
+	a.run.inputEnded, a.run.sleptAt = false, 0
 	a.view.setRouteRevision(0)
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
 		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry,
-		drain: wait.NewLifetime()}
+		drain: wait.NewLifetime(), onlySleeps: onlySleeps}
+	at.wantsSleep.Store(onlySleeps)
 	ctx := a.newContext()
 	cancel := a.run.cancel
 	a.run.attempt = at
@@ -159,6 +166,8 @@ func (a *partitionActor) applyUpdate(msg updatePartition) {
 	}
 
 	switch {
+	case a.run.sleptAt != 0:
+		a.wakeIfListed()
 	case changed && a.run.attempt != nil:
 		a.run.restart = true
 		a.softStop()
@@ -186,6 +195,10 @@ func (a *partitionActor) softStop() {
 		a.view.setState(lease.StateDraining)
 	}
 
+	a.drainAttempt()
+}
+
+func (a *partitionActor) drainAttempt() {
 	a.run.attempt.softStop()
 	attempt, e, self := a.run.attempt, a.node.engine, a.self
 	time.AfterFunc(a.node.cfg.Timing.Drain, func() { e.send(self, stopOverdue{attempt: attempt}) })
@@ -218,6 +231,9 @@ func (a *partitionActor) handleEnd(out outcome) {
 	switch {
 	case a.stopping:
 		a.releaseAndExit()
+	case out.sleptAt != 0:
+		a.run.restart, a.run.sleptAt = false, out.sleptAt
+		a.wakeIfListed()
 	case a.run.restart || out.promisesKept:
 		a.run.restart, a.run.retry = false, retryState{}
 		a.startAttempt()
@@ -242,6 +258,7 @@ func (a *partitionActor) watchLease() {
 	a.wakeup++
 	ctx, session, wakeup, e, self := a.newContext(), a.node.cfg.Session, a.wakeup, a.node.engine, a.self
 	held := session.Generation()
+	a.watchDeletion(ctx)
 	go func() {
 		for {
 			changed := session.Changed()
@@ -354,8 +371,10 @@ func (a *partitionActor) logEnd(out outcome) {
 	log := a.log.With("epoch", a.view.status().Epoch)
 	switch out.class {
 	case connectors.ClassStopped:
-		if out.inputEnded {
+		if out.inputEnded && out.ran {
 			log.Info("done: the input ended", "position", a.view.status().Position)
+		} else if out.sleptAt != 0 {
+			log.Info("asleep", "position", a.view.status().Position)
 		} else if out.ran {
 			log.Info("released", "position", a.view.status().Position)
 		}

@@ -24,6 +24,7 @@ type StepCount struct {
 func (n *Node) StepCounts(name, uid string, generation uint64) (sums []StepCount) {
 	n.mu.Lock()
 	views := slices.Collect(maps.Values(n.views))
+	sums = n.sums[name].stepsOf(uid, generation)
 	n.mu.Unlock()
 
 	for _, view := range views {

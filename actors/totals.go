@@ -60,6 +60,7 @@ func (v *partitionView) setOwned(owned lease.Owned) {
 	// After a lost lease, this node may know more than it could save. Each of the two counts is a lower bound.
 	v.writtenElsewhere = max(v.writtenElsewhere, owned.Totals.Written-v.stats.Written.Load())
 	v.lettersElsewhere = max(v.lettersElsewhere, owned.Totals.DeadLettered-v.stats.DeadLettered.Load())
+	v.isAsleep.Store(false)
 	v.owned, v.epoch, v.failure.calmSince = &owned, owned.Epoch, time.Time{}
 }
 

@@ -21,7 +21,10 @@ type partitionView struct {
 	key   partitionKey
 	stats pipeline.Stats
 	steps atomic.Pointer[partitionSteps] // nil before the first run
+	actor atomicPID                      // nil before the first attempt
+	input atomic.Pointer[idleReader]     // of the last run; nil if it can't sleep
 
+	isAsleep  atomic.Bool
 	rounded   roundedValues
 	removals  atomic.Int64
 	isPartial atomic.Bool // see CausePartial
@@ -174,7 +177,7 @@ func (v *partitionView) status() lease.PartitionStatus {
 		Route: v.key.route, Partition: v.key.partition,
 		State: v.state, Epoch: v.epoch, Since: v.since, FailingSince: v.failingSince(),
 		Lag: v.stats.Lag.Load(), Guarantee: v.guarantee,
-		Error: v.err, NextTry: v.nextTry, RouteRevision: v.routeRevision, Counters: v.stats.Counters(),
+		Error: v.err, NextTry: v.nextTry, RouteRevision: v.routeRevision, Counters: v.stats.Counters(), Waits: v.waitingNote(),
 	}
 	if v.backlog != nil {
 		status.Lag, status.LagSince = v.backlog.Count, v.backlog.Since

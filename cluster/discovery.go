@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -58,6 +59,8 @@ type target struct {
 	// localNode is set if each node lists its own partitions. Their ids then begin with
 	// the node's name, and partitions of other nodes are not changed.
 	localNode string
+	// isListener means that the node has partitions only while it may run them.
+	isListener bool
 }
 
 // isSame reports whether a lister for t can continue for other.
@@ -71,7 +74,9 @@ func (t target) isSame(other target) bool {
 type discovery struct {
 	coordinator lease.Coordinator
 	keys        lease.Keys
-	partitions  *lease.Mirror
+	cluster     string // its name
+	keepAwake   bool   // see Config
+	mirrors     *mirrors
 	registry    *connectors.Registry
 	env         connectors.Env
 	log         *slog.Logger
@@ -86,6 +91,11 @@ type discovery struct {
 type lister struct {
 	target target
 	cancel context.CancelFunc
+	hurry  chan struct{} // ends the pause before the next listing; has one slot
+
+	// Only the lister's goroutine uses these.
+	source   connectors.Source
+	sleepers *sleepers
 
 	mu      sync.Mutex
 	status  lease.RouteStatus // Error is "" after a success
@@ -115,7 +125,7 @@ func (d *discovery) setTargets(ctx context.Context, guard []lease.Compare, targe
 		}
 
 		ctx, cancel := context.WithCancel(ctx)
-		lister := &lister{target: target, cancel: cancel}
+		lister := &lister{target: target, cancel: cancel, hurry: make(chan struct{}, 1), sleepers: d.newSleepers(target)}
 		d.listers[name] = lister
 		d.running.Go(func() {
 			defer cancel()
@@ -195,16 +205,11 @@ func (t target) newListing(status lease.RouteStatus, err error) lease.Listing {
 
 // runLister lists the partitions of one route until ctx ends. It keeps the source open.
 func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease.Compare) {
-	var source connectors.Source
-	defer func() {
-		if source != nil {
-			_ = source.Close()
-		}
-	}()
+	defer lister.closeSource()
 	began := time.Now()
 	passing, permanent := newBackOff(minRetry, maxRetry), newBackOff(minPermanentRetry, maxPermanentRetry)
 	for ctx.Err() == nil {
-		count, err := d.listPartitions(ctx, lister.target, &source, guard)
+		count, err := d.listPartitions(ctx, lister, guard)
 		if ctx.Err() != nil {
 			return
 		}
@@ -218,6 +223,8 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 				next = min(max(initialInterval, time.Duration(count)*restPerPartition), listInterval)
 			}
 
+			next = min(next, cmp.Or(lister.sleepers.pause, next))
+
 			// The first partition of a drainer appears as soon as its intake runs.
 			if count == 0 && lister.target.spec.IsDrainer() {
 				next = min(next, max(time.Since(began)/2, minDrainerInterval))
@@ -228,13 +235,23 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 			next = passing.NextBackOff()
 		}
 
-		if err != nil && source != nil && lister.target.spec.HasSecretReferences() {
-			_ = source.Close()
-			source = nil // the next one reads the secrets again
+		if err != nil && lister.target.spec.HasSecretReferences() {
+			lister.closeSource() // the next one reads the secrets again
 		}
 
 		d.recordResult(lister, err, next)
-		_ = wait.Sleep(ctx, next)
+		select {
+		case <-time.After(next):
+		case <-lister.hurry:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (l *lister) closeSource() {
+	if l.source != nil {
+		_ = l.source.Close()
+		l.source = nil
 	}
 }
 
@@ -245,7 +262,8 @@ func newBackOff(first, most time.Duration) *backoff.ExponentialBackOff {
 }
 
 // listPartitions asks the source once, and returns the number of partitions. It returns a panic of the connector as an error.
-func (d *discovery) listPartitions(ctx context.Context, target target, source *connectors.Source, guard []lease.Compare) (count int, err error) {
+func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []lease.Compare) (count int, err error) {
+	target := lister.target
 	split, timeout := d.registry.DeclaredInput(target.spec).Source.Split, listTimeout
 	if split != "" {
 		timeout = splitTimeout
@@ -259,17 +277,17 @@ func (d *discovery) listPartitions(ctx context.Context, target target, source *c
 			d.log.Error("source panicked while listing partitions", "route", target.name, "panic", reason, "stack", string(debug.Stack()))
 		}
 	}()
-	if *source == nil {
-		if *source, err = d.registry.Source(target.spec, d.env); err != nil {
+	if lister.source == nil {
+		if lister.source, err = d.registry.Source(target.spec, d.env); err != nil {
 			return 0, err
 		}
 	}
 
 	var found []connectors.Partition
 	if split == "" {
-		found, err = (*source).Partitions(ctx)
+		found, err = lister.source.Partitions(ctx)
 	} else {
-		found, err = d.splitOnce(ctx, target, split, *source)
+		found, err = d.splitOnce(ctx, target, split, lister.source)
 	}
 
 	if err == nil {
@@ -280,7 +298,28 @@ func (d *discovery) listPartitions(ctx context.Context, target target, source *c
 		return 0, err
 	}
 
-	return len(found), d.savePartitions(ctx, target, found, guard)
+	if target.isListener && !d.mayListen(target) {
+		return 0, nil
+	}
+
+	listed := make(map[string]connectors.Partition, len(found))
+	for _, partition := range found {
+		listed[d.keys.Partition(target.name, target.storedID(partition))] = partition
+	}
+
+	// The route must not have been deleted and created again since its source was asked.
+	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
+	stored := d.mirrors.partitions.Snapshot()
+	sleepy, maySleep := connectors.As[idle.Source](lister.source)
+	if maySleep {
+		lister.sleepers.partitions.updateTo(stored)
+	}
+
+	if err := d.savePartitions(ctx, lister, stored, listed, guard); err != nil || !maySleep {
+		return len(found), err
+	}
+
+	return len(found), lister.sleepers.review(ctx, sleepy, listed, guard)
 }
 
 // recordResult stores the error for the node's status, and logs it if it is new.
@@ -297,6 +336,10 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 	}
 
 	listing := lister.target.newListing(now, err)
+	if err == nil && lister.sleepers.isBehind {
+		listing = lease.Listing{}
+	}
+
 	isNew := listing != lister.listing || was.Error != now.Error
 	lister.status, lister.listing = now, listing
 	lister.mu.Unlock()
@@ -317,12 +360,11 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 
 // savePartitions writes new and changed partitions. It deletes partitions of older
 // generations that the source no longer lists. Other missing partitions stay, because
-// their owners may not have committed all records.
-func (d *discovery) savePartitions(ctx context.Context, target target, found []connectors.Partition, guard []lease.Compare) error {
-	stored := d.partitions.Snapshot()
+// their owners may not have committed all records. It leaves sleepers alone.
+func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored lease.Snapshot, listed map[string]connectors.Partition, guard []lease.Compare) error {
+	target := lister.target
 	prefix := d.keys.Partitions(target.name)
 	ops := map[string]lease.Op{}
-	listed := make(map[string]bool, len(found))
 	// A partition that appears after the first listing is new. Its records from before
 	// the discovery must not be skipped.
 	known := false
@@ -332,10 +374,12 @@ func (d *discovery) savePartitions(ctx context.Context, target target, found []c
 		}
 	}
 
-	for _, partition := range found {
+	for key, partition := range listed {
+		if lister.sleepers.isAsleep(key) {
+			continue
+		}
+
 		p := target.newPartition(partition)
-		key := d.keys.Partition(target.name, p.ID)
-		listed[key] = true
 		kv, isStored := stored.Get(key)
 		if !isStored || kv.ModRevision < target.routeRevision {
 			p.Late = known
@@ -355,7 +399,7 @@ func (d *discovery) savePartitions(ctx context.Context, target target, found []c
 	}
 
 	for kv := range stored.All(prefix) {
-		if listed[kv.Key] || kv.ModRevision < target.routeRevision {
+		if _, isListed := listed[kv.Key]; isListed || kv.ModRevision < target.routeRevision || lister.sleepers.isAsleep(kv.Key) {
 			continue // the leader deletes partitions of deleted routes
 		}
 
@@ -369,9 +413,6 @@ func (d *discovery) savePartitions(ctx context.Context, target target, found []c
 		return nil
 	}
 
-	// The route must not have been deleted and created again since its source was
-	// asked.
-	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
 	res, err := writeBatches(ctx, d.coordinator, guard, ops)
 	if err != nil {
 		return fmt.Errorf("write partitions: %w", err)
@@ -391,11 +432,15 @@ var errStale = errors.New("the route or the scheduler changed at the same time")
 
 // newPartition returns the stored form of a source's partition.
 func (t target) newPartition(partition connectors.Partition) lease.Partition {
+	stored := storedPartition(partition)
+	stored.ID, stored.Node, stored.Generation = t.storedID(partition), cmp.Or(partition.Node, t.pinnedNode), t.generation
+	return stored
+}
+
+func (t target) storedID(partition connectors.Partition) string {
 	if t.localNode != "" && partition.Node == "" && !strings.HasPrefix(partition.ID, t.localNode+"/") {
-		partition.ID = t.localNode + "/" + partition.ID
+		return t.localNode + "/" + partition.ID
 	}
 
-	stored := storedPartition(partition)
-	stored.Node, stored.Generation = cmp.Or(partition.Node, t.pinnedNode), t.generation
-	return stored
+	return partition.ID
 }

@@ -87,13 +87,14 @@ type table[K comparable, V any] struct {
 }
 
 // update reads the mirror's current state and reports whether it changed.
-func (t *table[K, V]) update() bool {
-	snapshot := t.mirror.Snapshot()
+func (t *table[K, V]) update() bool { return t.updateTo(t.mirror.Snapshot()) }
+
+func (t *table[K, V]) updateTo(snapshot lease.Snapshot) bool {
 	if t.listed && snapshot.Revision == t.revision {
 		return false
 	}
 
-	rows := make(map[K]row[V], snapshot.Len())
+	rows := make(map[K]row[V], len(t.rows))
 	for kv := range snapshot.All(t.prefix) {
 		k, ok := t.parse(kv.Key)
 		if !ok {

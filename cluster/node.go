@@ -61,6 +61,8 @@ type Config struct {
 	EvictAfter time.Duration
 	// Timing configures the actors.
 	Timing actors.Timing
+	// KeepAwake keeps idle partitions running unless their input is gone. It is for a process that runs its routes once.
+	KeepAwake bool
 	// MeasureLag is how often lag is measured; if zero, only runs measure it.
 	MeasureLag time.Duration
 	// MeasureCPU returns the usage of the process since its last call. Without it, the node reports no load.
@@ -175,7 +177,7 @@ func NewNode(cfg Config) (*Node, error) {
 	node.specs = newSpecCache(cfg.Registry)
 	lists := func() *discovery {
 		return &discovery{
-			coordinator: cfg.Coordinator, keys: node.keys, partitions: node.mirrors.partitions,
+			coordinator: cfg.Coordinator, keys: node.keys, mirrors: node.mirrors, cluster: cfg.Cluster, keepAwake: cfg.KeepAwake,
 			registry: cfg.Registry, env: node.connectorEnv(), log: cfg.Log, onErrorChange: node.changed.Notify,
 		}
 	}
@@ -231,7 +233,7 @@ func (n *Node) Run(ctx context.Context) error {
 		Name: n.cfg.Name, Instance: n.cfg.Instance, ClusterName: n.cfg.Cluster, ClusterUID: uid,
 		Coordinator: n.cfg.Coordinator, Keys: n.keys, Owners: n.owners, Session: n.session,
 		Registry: n.cfg.Registry, Env: n.connectorEnv(), Budget: n.cfg.Budget, Log: n.cfg.Log, Timing: n.cfg.Timing, MeasureLag: n.cfg.MeasureLag,
-		Draining: n.isDraining, Observe: n.recordPartition,
+		Draining: n.isDraining, Observe: n.recordPartition, MaySleep: n.mirrors.maySleep, KeepAwake: n.cfg.KeepAwake,
 	})
 	if err != nil {
 		return fmt.Errorf("start actors: %w", err)
@@ -362,7 +364,7 @@ func (n *Node) putNode(ctx context.Context, id lease.LeaseID) error {
 	n.mu.Lock()
 	self := lease.Node{
 		Name: n.cfg.Name, Instance: n.cfg.Instance, Address: n.cfg.Address, Version: n.cfg.Version,
-		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving, Types: n.scheduler.types, ReadsPages: true,
+		Labels: n.cfg.Labels, Started: n.started, Leaving: n.leaving, Types: n.scheduler.types, ReadsPages: true, Retires: true,
 	}
 	n.mu.Unlock()
 	res, err := n.cfg.Coordinator.Txn(ctx, []lease.Compare{lease.ModRevisionIs(key, rev)}, []lease.Op{lease.PutLeased(key, lease.Encode(self), id)})

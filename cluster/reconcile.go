@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -33,6 +34,9 @@ func (n *Node) reconcile(ctx context.Context, runner Runner) {
 				runner.SetDesired(routes, n.desiredPartitions(tables, routes))
 				n.local.setTargets(ctx, nil, n.localTargets(tables))
 			}
+
+			tables.updateMembers()
+			n.hurryListeners(tables)
 
 			leader, _ := n.scheduler.election.currentLeader(n.mirrors.scheduler.Snapshot())
 			if now := leader.Node == n.cfg.Name; meter != nil && (isNew || now != leads) {
@@ -113,11 +117,13 @@ func (n *Node) desiredPartitions(tables *tables, routes map[string]actors.Route)
 	for _, key := range keys {
 		assignment, current := tables.currentAssignment(key)
 		partition, exists := tables.currentPartition(key)
-		if _, runs := routes[key.Route]; !runs || !current || !exists {
+		if _, runs := routes[key.Route]; !runs || !current || !exists || partition.value.Asleep != nil {
 			continue
 		}
 
-		want = append(want, actors.Desired{Route: key.Route, Partition: partition.value, Assignment: assignment.value, AssignmentRev: assignment.ModRevision})
+		want = append(want, actors.Desired{
+			Route: key.Route, Partition: partition.value, PartitionRev: partition.ModRevision, Assignment: assignment.value, AssignmentRev: assignment.ModRevision,
+		})
 	}
 
 	return want
@@ -135,6 +141,10 @@ func (n *Node) idlePartitions(tables *tables, leads bool) []actors.Idle {
 		}
 
 		row := tables.routes.rows[key.Route]
+		if sleep := partition.value.Asleep; sleep != nil && (!row.value.Paused || sleep.Stamp == idle.Gone) {
+			continue // a sleeper has no lag, unless a pause keeps it from waking
+		}
+
 		decoded := n.specs.decodeRoute(key.Route, row)
 		if decoded.err != nil || !decoded.spec.Enabled {
 			continue
@@ -164,13 +174,13 @@ func (n *Node) localTargets(tables *tables) map[string]target {
 		}
 
 		// The source of a paused listener stays open, so that no other route gets its requests.
-		if row.value.Paused && sourceLocality(decoded.spec, n.specs.types) != route.EveryNode {
+		if row.value.Paused && !n.specs.isListener(decoded) {
 			continue
 		}
 
 		out[name] = target{
 			name: name, uid: row.value.UID, generation: row.value.Generation, routeRevision: row.CreateRevision,
-			spec: decoded.spec, pinnedNode: n.cfg.Name, localNode: n.cfg.Name,
+			spec: decoded.spec, pinnedNode: n.cfg.Name, localNode: n.cfg.Name, isListener: n.specs.isListener(decoded),
 		}
 	}
 

@@ -323,7 +323,7 @@ func (s *scheduler) planInput(now time.Time, hung map[plan.Key]string) plan.Inpu
 	}
 
 	for key := range s.tables.partitions.rows {
-		if partition, ok := s.tables.currentPartition(key); ok && wanted[key.Route] {
+		if partition, ok := s.tables.currentPartition(key); ok && wanted[key.Route] && s.tables.needsNode(partition.value) {
 			in.Partitions = append(in.Partitions, plan.Partition{Key: key, Node: partition.value.Node, Pin: s.tables.pinnedNode(key), Weight: partition.value.Weight})
 		}
 	}
@@ -414,8 +414,8 @@ func (s *scheduler) writeAssignments(ctx context.Context, result plan.Plan) erro
 	return nil
 }
 
-// removeStale deletes the partitions and pins of deleted routes, and pins to nodes that
-// have been away for long.
+// removeStale deletes the partitions and pins of deleted routes, stray partitions of listeners, and pins
+// to nodes that have been away for long.
 func (s *scheduler) removeStale(ctx context.Context, now time.Time) error {
 	var partitions, pins []lease.KV
 	for key, partition := range s.tables.partitions.rows {
@@ -430,7 +430,7 @@ func (s *scheduler) removeStale(ctx context.Context, now time.Time) error {
 		}
 	}
 
-	rev, err := s.deleteKeys(ctx, partitions)
+	rev, err := s.deleteKeys(ctx, append(partitions, s.strayListeners()...))
 	if rev != 0 {
 		s.wrotePartitions, s.wroteAt = rev, time.Now()
 	}

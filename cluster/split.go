@@ -70,9 +70,11 @@ func (d *discovery) readSplit(ctx context.Context, key string) ([]connectors.Par
 		return nil, fmt.Errorf("read the split: %w", err)
 	}
 
-	return lists.Map(stored, func(p lease.Partition) connectors.Partition {
-		return connectors.Partition{ID: p.ID, Node: p.Node, Weight: p.Weight, Attributes: p.Attributes, PartSource: p.PartSource, PartNumber: p.PartNumber}
-	}), nil
+	return lists.Map(stored, listedPartition), nil
+}
+
+func listedPartition(p lease.Partition) connectors.Partition {
+	return connectors.Partition{ID: p.ID, Node: p.Node, Weight: p.Weight, Attributes: p.Attributes, PartSource: p.PartSource, PartNumber: p.PartNumber}
 }
 
 func storedPartition(p connectors.Partition) lease.Partition {

@@ -262,7 +262,7 @@ func newStatusDigest(seed maphash.Seed, status lease.NodeStatus) statusDigest {
 	for _, list := range [][]lease.PartitionStatus{status.Partitions, status.Unplaced} {
 		for _, partition := range list {
 			addNews(partition.Route, partition.Partition, string(partition.State), wording.Gist(partition.Error))
-			addNews(string(partition.Cause.Kind), string(partition.Cause.Side))
+			addNews(string(partition.Cause.Kind), string(partition.Cause.Side), partition.Waits)
 			maphash.WriteComparable(&news, partition.RouteRevision)
 			if partition.FailingSince.IsZero() {
 				maphash.WriteComparable(&news, partition.Epoch)

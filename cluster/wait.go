@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/internal/statuses"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -105,7 +106,7 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 
 	progress := routeProgress{name: name, revision: kv.ModRevision, stored: stored, statuses: reports}
 	for _, partition := range partitions {
-		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= kv.CreateRevision {
+		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= kv.CreateRevision && !sleepsSoundly(partition, &stored) {
 			progress.partitions = append(progress.partitions, id)
 		}
 	}
@@ -118,6 +119,13 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 	}
 
 	return progress.findPending(decoded.spec, decoded.placement)
+}
+
+// sleepsSoundly reports whether a partition sleeps, and no change of the route is about to wake it.
+func sleepsSoundly(kv lease.KV, route *lease.Route) bool {
+	partition, err := lease.Decode[lease.Partition](kv.Value)
+	sleep := partition.Asleep
+	return err == nil && sleep != nil && (sleep.Stamp == idle.Gone || sleep.IsCurrent(route, partition.ID))
 }
 
 // readStatuses returns the status of each live node. It is empty if the node has not reported yet.

@@ -176,6 +176,8 @@ type Node struct {
 	Types []string `json:"types,omitempty"`
 	// ReadsPages means that the node can read a NodeStatus with Pages. Older releases can't.
 	ReadsPages bool `json:"reads_pages,omitempty"`
+	// Retires means that the node knows partitions that sleep, and those that are removed from it. Older releases don't.
+	Retires bool `json:"retires,omitempty"`
 }
 
 // Cordon is an operator's order for a node.
@@ -259,6 +261,8 @@ type Partition struct {
 	// the source of a later generation does not list it, it no longer belongs to the
 	// route.
 	Generation uint64 `json:"generation,omitempty"`
+	// Asleep is nil unless the partition sleeps. It then needs no node.
+	Asleep *Sleep `json:"asleep,omitempty"`
 }
 
 // Assignment says on which node the scheduler wants a partition. The node may not own
@@ -328,6 +332,16 @@ type Counters struct {
 	Unmatched int64 `json:"unmatched,omitempty"`
 }
 
+// Add returns the sum of two counters.
+func (n Counters) Add(other Counters) Counters {
+	return Counters{
+		Read: n.Read + other.Read, Written: n.Written + other.Written, Covered: n.Covered + other.Covered,
+		Filtered: n.Filtered + other.Filtered, Deduplicated: n.Deduplicated + other.Deduplicated,
+		DeadLettered: n.DeadLettered + other.DeadLettered, Dropped: n.Dropped + other.Dropped, Returned: n.Returned + other.Returned,
+		Unmatched: n.Unmatched + other.Unmatched,
+	}
+}
+
 // InFlight returns the number of records that were read and are not finished.
 func (n Counters) InFlight() int64 {
 	return n.Read - n.Written - n.Covered - n.Filtered - n.Deduplicated - n.DeadLettered - n.Dropped - n.Returned
@@ -354,6 +368,8 @@ type PartitionStatus struct {
 	Cause cause.Cause `json:"cause,omitzero"`
 	// WaitingSince is the start of a call that is late, but hasn't failed.
 	WaitingSince time.Time `json:"waiting_since,omitzero"`
+	// Waits says why the input has data that isn't read yet, and what to do.
+	Waits string `json:"waits,omitempty"`
 	// Legs are the outputs of a route that has several.
 	Legs []LegStatus `json:"legs,omitempty"`
 	// RouteRevision is the revision of the route for which the partition is done or waits for a

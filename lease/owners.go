@@ -116,7 +116,7 @@ func (o *Owners) tryAcquire(ctx context.Context, req AcquireRequest) (_ Owned, a
 	ownerKey, epochKey := o.keys.Owner(req.Route, req.Partition), o.keys.Epoch(req.RouteUID, req.Partition)
 	assignmentKey, routeKey, nodeKey := o.keys.Assignment(req.Route, req.Partition), o.keys.Route(req.Route), o.keys.Node(o.node)
 	historyKey, totalsKey := o.keys.History(req.RouteUID, req.Partition), o.keys.Totals(req.RouteUID, req.Partition)
-	got, err := o.getKeys(ctx, ownerKey, epochKey, assignmentKey, routeKey, nodeKey, historyKey, totalsKey)
+	got, err := getKeys(ctx, o.coordinator, ownerKey, epochKey, assignmentKey, routeKey, nodeKey, historyKey, totalsKey)
 	if err != nil {
 		return Owned{}, false, err
 	}
@@ -203,12 +203,12 @@ func displayTime() time.Time { return time.Now().UTC().Truncate(time.Millisecond
 
 // getKeys reads the keys concurrently. They may be of different revisions, since the
 // transaction compares each of them.
-func (o *Owners) getKeys(ctx context.Context, keys ...string) ([]*KV, error) {
+func getKeys(ctx context.Context, c Coordinator, keys ...string) ([]*KV, error) {
 	kvs := make([]*KV, len(keys))
 	group, ctx := errgroup.WithContext(ctx)
 	for i, key := range keys {
 		group.Go(func() (err error) {
-			kvs[i], _, err = o.coordinator.Get(ctx, key)
+			kvs[i], _, err = c.Get(ctx, key)
 			return err
 		})
 	}

@@ -65,7 +65,7 @@ func (o *Owners) SaveRefusal(ctx context.Context, routeUID, partition string, re
 	refusal.Time = refusal.Time.UTC().Truncate(time.Millisecond)
 
 	for {
-		got, err := o.getKeys(ctx, historyKey, key)
+		got, err := getKeys(ctx, o.coordinator, historyKey, key)
 		if err != nil {
 			return fmt.Errorf("read the refusals of %s partition %s: %w", routeUID, partition, err)
 		}

@@ -189,12 +189,13 @@ const (
 	checkTables      = "tables"
 	checkDefaults    = "defaults"
 	checkScale       = "scale"
+	checkNames       = "file-names"
 )
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
 	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
-	checkTinyWrites, checkTables, checkDefaults, checkScale,
+	checkTinyWrites, checkTables, checkDefaults, checkNames, checkScale,
 }
 
 // checkMembers checks the quorum of the embedded raft.

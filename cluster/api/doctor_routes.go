@@ -32,7 +32,7 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 	leases := snap.Leases(about)
 	snap.markBlocked(leases.Leases, about)
 	return slices.Concat(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about), s.checkSyncs(ctx, about),
-		s.checkKeptDefaults(snap.Routes), snap.scaleChecks(), snap.fieldChecks())
+		s.checkKeptDefaults(snap.Routes), s.checkRetired(ctx, snap.Routes), snap.scaleChecks(), snap.fieldChecks())
 }
 
 // slotBound is the size of a source's unread log at which the doctor warns.
@@ -76,6 +76,7 @@ func routeChecks(v Leases, routes []string, now time.Time) []Check {
 		}
 
 		found = append(found, brokenPartitions(name, byRoute[name], now)...)
+		found = append(found, waitChecks(name, byRoute[name])...)
 		if len(found) == 0 {
 			found = []Check{{VerdictOK, checkRoute, name, stateCounts(byRoute[name]), ""}}
 		}

@@ -38,7 +38,13 @@ func (s *Server) listLeases(r *http.Request) (any, error) {
 		return nil, err
 	}
 
+	retired, err := s.readRetired(r.Context())
+	if err != nil {
+		return nil, err
+	}
+
 	out := snap.Leases(about)
+	out.Leases = snap.withRetired(out.Leases, retired, about)
 	if name := r.URL.Query().Get("route"); name != "" {
 		if _, ok := snap.Routes[name]; !ok {
 			return nil, fmt.Errorf("route %s: %w", name, catalog.ErrNotFound)

@@ -30,7 +30,7 @@ func (s *Snapshot) healthChecks(route *Route, about map[string]About) []HealthCh
 
 	for i, row := range rows {
 		found := finder.ofPartition(&rows[i])
-		if (row.State == lease.StateRunning || row.State == lease.StateDone) && (found == nil || found.isAboutTables()) {
+		if (row.State == lease.StateRunning || row.State == lease.StateDone) && (found == nil || found.isRemark()) {
 			h.working++
 		}
 	}
@@ -108,12 +108,16 @@ func (h *routeHealth) owners() HealthCheck {
 	}
 
 	owned := fmt.Sprintf("Nodes own %d of %s.", h.route.Owned, wording.Count(h.route.Partitions, "partition"))
+	if h.route.Asleep > 0 {
+		owned += fmt.Sprintf(" Those that sleep need no owner: %d.", h.route.Asleep)
+	}
+
 	switch {
 	case h.isPaused:
 		return HealthCheck{name, HealthUnknown, "The route is paused."}
 	case h.route.Partitions == 0:
 		return HealthCheck{name, HealthUnknown, "No partition of the input is known."}
-	case h.route.Owned == h.route.Partitions:
+	case h.route.Owned+h.route.Asleep == h.route.Partitions:
 		return HealthCheck{name, HealthOK, owned}
 	case len(h.findings) > 0:
 		return HealthCheck{name, HealthWarning, owned + " A partition that fails is released between its tries."}

@@ -124,8 +124,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			collectRecords(ch, descLegRecords, leg.Counters, p.Route, p.Partition, leg.Name)
 		}
 
-		ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
-		ch <- gauge(descEpoch, float64(p.Epoch), p.Route, p.Partition)
+		if r.Sleeps == 0 {
+			ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
+			ch <- gauge(descEpoch, float64(p.Epoch), p.Route, p.Partition)
+		}
+
 		ch <- counter(descBytes, float64(r.Bytes), p.Route, p.Partition)
 		ch <- counter(descCommits, float64(r.Commits), p.Route, p.Partition)
 		ch <- counter(descFenceWait, r.FenceWait.Seconds(), p.Route, p.Partition)

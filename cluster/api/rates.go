@@ -32,6 +32,13 @@ type RateWatch struct {
 	mu     sync.Mutex
 	since  time.Time // zero while there is no watch
 	trails map[partitionKey]*saveTrail
+	ended  []endedTrail // oldest first
+}
+
+type endedTrail struct {
+	routeUID string
+	*saveTrail
+	at time.Time
 }
 
 // saveTrail has the recent saves of one partition, oldest first.
@@ -60,7 +67,7 @@ func (w *RateWatch) Run(ctx context.Context) {
 		w.follow(ctx)
 
 		w.mu.Lock()
-		w.since, w.trails = time.Time{}, nil
+		w.since, w.trails, w.ended = time.Time{}, nil, nil
 		w.mu.Unlock()
 	}
 }
@@ -99,7 +106,7 @@ func (w *RateWatch) follow(ctx context.Context) {
 func (w *RateWatch) decode(kv lease.KV) (key partitionKey, written int64, ok bool) {
 	key.route, key.partition, ok = w.keys.SplitPartition(kv.Key)
 	totals, err := lease.Decode[lease.Totals](kv.Value)
-	return key, totals.Written, ok && err == nil
+	return key, totals.Written, ok && err == nil && key.partition != lease.RetiredTotals
 }
 
 func (w *RateWatch) note(events []lease.Event, now time.Time) {
@@ -109,7 +116,7 @@ func (w *RateWatch) note(events []lease.Event, now time.Time) {
 	for _, event := range events {
 		key, written, ok := w.decode(event.KV)
 		if event.Type == lease.EventDelete {
-			delete(w.trails, key)
+			w.endTrail(key, now)
 		} else if ok {
 			if w.trails[key] == nil {
 				w.trails[key] = new(saveTrail)
@@ -117,6 +124,18 @@ func (w *RateWatch) note(events []lease.Event, now time.Time) {
 
 			w.trails[key].add(written, now)
 		}
+	}
+}
+
+// endTrail keeps the saves of a partition that has retired for as long as they are shown. It needs w.mu.
+func (w *RateWatch) endTrail(key partitionKey, now time.Time) {
+	if trail := w.trails[key]; trail != nil {
+		w.ended = append(w.ended, endedTrail{key.route, trail, now})
+		delete(w.trails, key)
+	}
+
+	for len(w.ended) > 0 && now.Sub(w.ended[0].at) > ratePoints*rateStep {
+		w.ended[0], w.ended = endedTrail{}, w.ended[1:]
 	}
 }
 
@@ -206,6 +225,12 @@ func (w *RateWatch) fill(routes []Route, snap *Snapshot) {
 		if r := byUID[key.route]; r != nil {
 			isStopped := r.State == lease.StateDone || r.State == lease.StatePaused || !snap.totals[key].FailingSince.IsZero()
 			trail.addTo(r.Recent.Rates, now, delay, !isStopped)
+		}
+	}
+
+	for _, trail := range w.ended {
+		if r := byUID[trail.routeUID]; r != nil {
+			trail.addTo(r.Recent.Rates, now, delay, false)
 		}
 	}
 

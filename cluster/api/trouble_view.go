@@ -31,8 +31,9 @@ type finding struct {
 	node string
 }
 
-func (f *finding) isAboutTables() bool {
-	return f.Kind == actors.CausePartial || f.Kind == actors.CauseDiffers
+// isRemark reports whether the partition works in spite of the finding.
+func (f *finding) isRemark() bool {
+	return f.Kind == actors.CausePartial || f.Kind == actors.CauseDiffers || f.Kind == cause.Unread
 }
 
 // rank orders findings by how much they explain.
@@ -40,7 +41,7 @@ func (f *finding) rank() int {
 	switch {
 	case f.Kind == kindStale: // all else that its node has said is out of date
 		return 3
-	case f.isAboutTables(): // it explains no failure
+	case f.isRemark(): // it explains no failure
 		return 0
 	case f.Kind.IsVague():
 		return 1
@@ -106,6 +107,8 @@ func (f *troubleFinder) ofPartition(row *Lease) *finding {
 		found.Cause = f.totals[partitionKey{f.Routes[row.Route].UID, row.Partition}].Cause.Or(cause.Cause{Kind: cause.Failing})
 	case row.Broken:
 		found.Kind, found.since = cause.Failing, row.Since
+	case row.Waits != "":
+		found.Cause = cause.Cause{Kind: cause.Unread, Side: cause.Input, Object: row.Partition, Hint: row.Waits}
 	default:
 		return nil
 	}
@@ -127,7 +130,8 @@ func (f *troubleFinder) ofRoute(name string, about About, rows []Lease) (finding
 			findings = append(findings, found)
 		}
 
-		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged || found.isAboutTables()) {
+		isFlowing = isFlowing || found != nil && found.Kind == cause.Unread
+		if rows[i].State == lease.StateRunning && (found == nil || found.Kind == cause.Unacknowledged || found.isRemark()) {
 			isFlowing = true
 			if rows[i].Since.After(lastStart) {
 				lastStart = rows[i].Since

@@ -65,6 +65,7 @@ var wordsByKind = map[cause.Kind]causeWords{
 		cause: "{who} doesn't take the acknowledgements of written records.",
 		next:  "Fix what the error names, or the input keeps these records and may deliver them again.",
 	},
+	cause.Unread: {cause: "{who} has data that waits.", withObject: "Data waits in the partition {object}.", next: "Run `mqbctl doctor`."},
 	cause.SharedFile: {
 		cause:   "{who} is one file, to which only one partition can append, and the input has several.",
 		ownNext: "Put ${partition} into its path for a file per partition, or set name_by: source_position for parts, " + reapply + ".",

@@ -41,6 +41,12 @@ type Lease struct {
 	FailingSince time.Time `json:"failing_since,omitzero"`
 	// Load is the share of its owner's CPUs that the partition uses, from 0 to 1. It is nil if the owner reports none.
 	Load *float64 `json:"load,omitempty"`
+	// Asleep means that the partition is done and needs no owner until its input changes. Retired means that its
+	// input is gone, and that it no longer counts as a partition.
+	Asleep  bool `json:"asleep,omitempty"`
+	Retired bool `json:"retired,omitempty"`
+	// Waits says why the input has data that isn't read yet, and what to do.
+	Waits string `json:"waits,omitempty"`
 	Freshness
 
 	isBlocked bool // see Snapshot.markBlocked
@@ -67,6 +73,8 @@ type Summary struct {
 	Nodes      int `json:"nodes"`
 	Partitions int `json:"partitions"`
 	Owned      int `json:"owned"`
+	// Asleep counts the partitions that need no owner.
+	Asleep int `json:"asleep,omitempty"`
 	// IdleNodes counts live nodes without partitions.
 	IdleNodes int    `json:"idle_nodes"`
 	Text      string `json:"text"`
@@ -87,6 +95,8 @@ type Route struct {
 	Guarantee  string      `json:"guarantee"`
 	Partitions int         `json:"partitions"`
 	Owned      int         `json:"owned"`
+	// Asleep counts the partitions that need no owner.
+	Asleep int `json:"asleep,omitempty"`
 	// Lag is the sum over all partitions with a known lag; -1 if there is none.
 	Lag int64 `json:"lag"`
 	// LagInBytes is true if Lag counts bytes, as it does for files.

@@ -44,7 +44,13 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 
 	reports, unplaced, idle := s.reportsByNode(), s.unplacedReasons(), s.idleStatuses()
 	out := Leases{Leases: make([]Lease, 0, len(partitions))}
+	asleep := 0
 	for p := range partitions {
+		if row, ok := s.sleeperRow(p, about[p.route]); ok {
+			out.Leases, asleep = append(out.Leases, row), asleep+1
+			continue
+		}
+
 		l := s.leaseRow(p, reports, about[p.route])
 		if l.State == lease.StatePaused || l.State == lease.StateRunning && !l.Broken {
 			l.FailingSince = time.Time{}
@@ -62,11 +68,13 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 	}
 
 	out.Problems = slices.SortedFunc(maps.Values(s.routeErrors()), func(a, b Problem) int { return cmp.Compare(a.Route, b.Route) })
-	slices.SortFunc(out.Leases, func(a, b Lease) int {
-		return cmp.Or(cmp.Compare(a.Route, b.Route), comparePartitions(a.Partition, b.Partition))
-	})
-	out.Summary = s.summarizeLeases(len(partitions))
+	slices.SortFunc(out.Leases, compareLeases)
+	out.Summary = s.summarizeLeases(len(partitions), asleep)
 	return out
+}
+
+func compareLeases(a, b Lease) int {
+	return cmp.Or(cmp.Compare(a.Route, b.Route), comparePartitions(a.Partition, b.Partition))
 }
 
 // unplacedReasons returns why the scheduler could not assign a partition to any node.
@@ -162,7 +170,7 @@ func (s *Snapshot) reportedRow(p partitionKey, reports map[string]map[partitionK
 		row.Since, row.Reason, row.NextTry = st.Since, st.Error, st.NextTry
 		row.Broken = st.Error != "" || Severity(st.State) >= Severity(lease.StateSuspended)
 		row.Guarantee = cmp.Or(st.Guarantee, row.Guarantee)
-		row.Counters, row.Legs = new(st.Counters), st.Legs
+		row.Counters, row.Legs, row.Waits = new(st.Counters), st.Legs, st.Waits
 		if st.Epoch > 0 || !st.FailingSince.IsZero() { // a node learns of an earlier failure when it acquires the partition
 			row.FailingSince = st.FailingSince
 		}
@@ -261,9 +269,9 @@ func (s *Snapshot) countSchedulable() (n int) {
 	return n
 }
 
-func (s *Snapshot) summarizeLeases(partitions int) Summary {
+func (s *Snapshot) summarizeLeases(partitions, asleep int) Summary {
 	busy := s.countOwned()
-	sum := Summary{Nodes: len(s.Nodes), Partitions: partitions, Owned: len(s.Owners)}
+	sum := Summary{Nodes: len(s.Nodes), Partitions: partitions, Owned: len(s.Owners), Asleep: asleep}
 	for name := range s.Nodes {
 		if busy[name] == 0 {
 			sum.IdleNodes++
@@ -275,6 +283,11 @@ func (s *Snapshot) summarizeLeases(partitions int) Summary {
 	}
 
 	sum.Text = fmt.Sprintf("%s, %s", wording.Count(sum.Nodes, "node"), wording.Count(partitions, "partition"))
+	if asleep > 0 {
+		sum.Text += fmt.Sprintf(", %d asleep", asleep)
+		partitions -= asleep
+	}
+
 	switch {
 	case sum.Nodes > partitions && sum.IdleNodes == 1:
 		sum.Text += ": 1 node is idle"
@@ -391,6 +404,8 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			v.Partitions++
 			if l.Owner != "" {
 				v.Owned++
+			} else if l.Asleep {
+				v.Asleep++
 			}
 
 			if l.Lag >= 0 {

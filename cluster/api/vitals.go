@@ -101,7 +101,7 @@ func (m Measure) countCommits(ctx context.Context) map[partitionKey]int64 {
 			known[r.Status.Route] = in
 		}
 
-		if in {
+		if in && r.Sleeps == 0 { // a sum gets old commits too
 			out[partitionKey{r.Status.Route, r.Status.Partition}] = r.Commits
 		}
 	}

@@ -177,6 +177,7 @@ func (c *Catalog) deletion(entry Entry) transaction {
 		lease.DeletePrefix(keys.Pins(name)),
 		lease.DeletePrefix(keys.Histories(uid)),
 		lease.DeletePrefix(keys.AllTotals(uid)),
+		lease.Delete(keys.Retired(uid)),
 		lease.DeletePrefix(keys.Versions(name)),
 	}}
 }

@@ -154,11 +154,16 @@ func (c *Catalog) Move(ctx context.Context, name, partition, node string) error 
 			return err
 		}
 
+		ops := []lease.Op{lease.Put(keys.Pin(name, partition), lease.Encode(lease.Pin{Node: node, Since: time.Now().UTC()}))}
+		if stored.Asleep != nil {
+			stored.Asleep = nil
+			ops = append(ops, lease.Put(keys.Partition(name, partition), lease.Encode(stored)))
+		}
+
 		// Compare the route and the partition. A pin for a deleted route would apply to
 		// the next route with its name.
 		res, err := c.cfg.Coordinator.Txn(ctx,
-			[]lease.Compare{lease.ModRevisionIs(keys.Route(name), entry.Revision), lease.ModRevisionIs(keys.Partition(name, partition), revision)},
-			[]lease.Op{lease.Put(keys.Pin(name, partition), lease.Encode(lease.Pin{Node: node, Since: time.Now().UTC()}))})
+			[]lease.Compare{lease.ModRevisionIs(keys.Route(name), entry.Revision), lease.ModRevisionIs(keys.Partition(name, partition), revision)}, ops)
 		if err != nil {
 			return fmt.Errorf("route %s partition %s: write the pin: %w", name, partition, err)
 		}

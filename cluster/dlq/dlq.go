@@ -36,6 +36,8 @@ type Config struct {
 	Store string
 	// Hosts has the nodes to which the partitions of the route are bound.
 	Hosts []string
+	// HadOtherHosts means that a listener has run on nodes that Hosts lacks.
+	HadOtherHosts bool
 	// HasSetAside includes the records that were set aside, which Coordinator keeps.
 	HasSetAside bool
 }
@@ -139,7 +141,7 @@ func (q *Queue) addPlace(e *route.Endpoint) error {
 		}
 	}
 
-	if q.isOnNode(e) && (len(q.cfg.Hosts) != 1 || q.cfg.Hosts[0] != q.cfg.Env.Node) {
+	if q.isOnNode(e) && (len(q.cfg.Hosts) != 1 || q.cfg.Hosts[0] != q.cfg.Env.Node || q.cfg.HadOtherHosts) {
 		q.notes = append(q.notes, "each node that has run the route has its own "+e.Title()+" dlq; choose another node with --server"+q.describeHosts())
 	}
 

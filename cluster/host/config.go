@@ -77,6 +77,8 @@ type Config struct {
 	// MayProfile lets the node use the CPU profiler of the process, to learn what each route costs. Without it,
 	// all records are assumed to cost the same.
 	MayProfile bool
+	// KeepAwake is that of cluster.Config.
+	KeepAwake bool
 	// OnLeave receives the final counts of each partition that the node stops. It may be nil.
 	OnLeave func(actors.Run)
 

@@ -260,7 +260,7 @@ func (n *Node) createMember() (err error) {
 	member := cluster.Config{
 		Name: c.Name, Cluster: c.Cluster, Address: n.address, Version: cluster.Version, Labels: c.Labels,
 		Coordinator: coordinator, Registry: c.Registry, DataDir: c.DataDir, Budget: n.env.Budget, Scope: n.env.Scope, Log: c.Log,
-		LeaseTTL: c.LeaseTTL, Moves: c.Moves, NewRunner: n.runner.create,
+		LeaseTTL: c.LeaseTTL, Moves: c.Moves, NewRunner: n.runner.create, KeepAwake: c.KeepAwake,
 	}
 	n.runner.hasAPI = n.listener != nil
 	if n.hasServers() {

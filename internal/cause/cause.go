@@ -35,6 +35,8 @@ const (
 	Invalid Kind = "invalid"
 	// SharedFile means that several partitions try to append to one file.
 	SharedFile Kind = "shared_file"
+	// Unread means that an input has data that can't be read yet, such as a last row without a line end.
+	Unread Kind = "unread"
 	// Unacknowledged means that records are written, but the input doesn't learn of it.
 	Unacknowledged Kind = "unacknowledged"
 )

@@ -48,6 +48,10 @@ func PrintReasons(w io.Writer, leases []api.Lease, now time.Time) {
 	members := map[group][]string{}
 	since, next := map[group]time.Time{}, map[group]time.Time{}
 	for _, l := range leases {
+		if l.Waits != "" && !l.Broken {
+			l.State, l.Reason = "waits", l.Waits
+		}
+
 		if l.Reason == "" || !l.Broken && (l.State == lease.StateRunning || l.State == lease.StateDone) {
 			continue
 		}

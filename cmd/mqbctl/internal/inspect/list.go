@@ -84,6 +84,10 @@ func LeasesTable(w io.Writer, v api.Leases, now time.Time) {
 		fmt.Fprintf(w, "\n%s: %s%s\n", cli.SafeText(p.Route), cli.SafeText(p.Error), cli.FailureTimes(p.FailingSince, time.Time{}, now))
 	}
 
+	if slices.ContainsFunc(v.Leases, func(l api.Lease) bool { return l.Asleep || l.Retired }) {
+		fmt.Fprintln(w, "\nFiles that are done and have no owner sleep until they change, or are gone.")
+	}
+
 	fmt.Fprintf(w, "\n%s\n", v.Summary.Text)
 }
 

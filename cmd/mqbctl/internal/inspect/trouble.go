@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // printTrouble prints why a route fails, its error, and the next step. Older nodes send only the error.
@@ -26,6 +27,8 @@ func printTrouble(w io.Writer, r api.Route, now time.Time) {
 	switch r.Trouble.Kind {
 	case actors.CausePartial:
 		summary = "some tables are only partly synced"
+	case string(cause.Unread):
+		summary = "some data waits"
 	case actors.CauseDiffers:
 		summary = "the target differs from the source"
 	}

@@ -135,8 +135,8 @@ func checkMoved(ctx context.Context, cl *client.Client, route, partition, to str
 			return nil
 		}
 
-		if l.State == lease.StatePaused {
-			return nil // the partition moves when the route resumes
+		if l.State == lease.StatePaused || l.Asleep || l.Retired {
+			return nil // the partition moves when it next runs
 		}
 
 		return fmt.Errorf("%s/%s is %s with %s: %s", cli.SafeText(route), cli.SafeText(partition), l.State, cli.SafeText(l.Owner), cli.SafeText(l.Reason))

@@ -48,6 +48,10 @@ func NewProgress(s *cli.Screen, started time.Time) *progress {
 
 // Update takes the current state of the runs, and shows a line if it is time for one.
 func (p *progress) Update(s Summary, runs []actors.Run, now time.Time) {
+	if p.Follows && len(p.inputs) > 2*len(runs) {
+		clear(p.inputs) // those of partitions that sleep would pile up
+	}
+
 	for _, r := range runs {
 		if r.Status.Lag < 0 || r.Status.Counters.Read == 0 {
 			continue

@@ -216,7 +216,8 @@ type LocalRun struct {
 
 	mu       sync.Mutex
 	draining bool
-	left     []actors.Run // partitions that stopped while draining
+	left     []actors.Run   // partitions that stopped while draining
+	slept    []partitionKey // partitions that have ended, and whose files are gone
 }
 
 // reportGuarantees names the guarantee of each route on standard error. A copy only logs it, and so does a run
@@ -236,7 +237,7 @@ func (l *LocalRun) reportGuarantees(list []catalog.Explanation) {
 func (l *LocalRun) openNode(ctx context.Context, memory int64) (*host.Node, error) {
 	dir := l.Options.DataDir
 	node, err := host.Open(ctx, host.Config{
-		Registry: l.Registry, DataDir: cmp.Or(dir, "."), Memory: memory, Log: l.Log, OnLeave: l.onPartitionLeft, NamesFlags: true,
+		Registry: l.Registry, DataDir: cmp.Or(dir, "."), Memory: memory, Log: l.Log, OnLeave: l.onPartitionLeft, NamesFlags: true, KeepAwake: !l.follow,
 	})
 	if shared, ok := errors.AsType[*host.NotAloneError](err); ok {
 		return nil, &api.Error{
@@ -303,8 +304,22 @@ func (l *LocalRun) drainNode(ctx context.Context, node *host.Node, tree *actors.
 func (l *LocalRun) onPartitionLeft(r actors.Run) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.draining {
+	switch {
+	case r.Sleeps > 0 && !l.follow: // its counts are in the sum of its route
+		l.slept = append(l.slept, partitionKey{r.Status.Route, r.Status.Partition})
+	case r.Sleeps == 0 && l.draining:
 		l.left = append(l.left, r)
+	}
+}
+
+// addSlept notes that the partitions that have gone to sleep have ended.
+func (l *LocalRun) addSlept(s *Summary) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, key := range l.slept {
+		if _, isAwake := s.ended[key]; !isAwake {
+			s.ended[key] = true
+		}
 	}
 }
 
@@ -347,6 +362,7 @@ func (l *LocalRun) watchProgress(ctx context.Context, node *host.Node, tree *act
 		changed := tree.Changed()
 		runs := tree.Runs()
 		s = l.summarize(runs)
+		l.addSlept(&s)
 		s.stopUnlisted(l.expected, node.FailedListings())
 		if !l.follow && l.isComplete(ctx, &s, tree) {
 			return s, allEnded

@@ -55,7 +55,7 @@ func SummarizeRuns(runs []actors.Run, elapsed time.Duration) Summary {
 		st, n := r.Status, r.Status.Counters
 		s.Records += n.Written
 		s.Read += n.Read
-		s.Counters = addCounters(s.Counters, n)
+		s.Counters = s.Counters.Add(n)
 		for _, field := range r.RecentDrops {
 			s.dropHint = max(s.dropHint, field.Hint) // any one, but always the same
 		}
@@ -73,6 +73,11 @@ func SummarizeRuns(runs []actors.Run, elapsed time.Duration) Summary {
 		s.FenceSeconds += r.FenceWait.Seconds()
 		s.RunSeconds += r.RunTime.Seconds()
 		s.running = s.running || st.State == lease.StateRunning || st.State == lease.StateDone
+		if r.Sleeps > 0 {
+			s.Partitions, s.Done = s.Partitions+r.Sleeps-1, s.Done+r.Sleeps
+			continue
+		}
+
 		s.ended[partitionKey{st.Route, st.Partition}] = st.State == lease.StateDone || st.State == lease.StateQuarantined
 		switch {
 		case st.State == lease.StateDone:
@@ -123,15 +128,6 @@ func (s *Summary) stopUnlisted(expected map[string][]string, failed []lease.Rout
 			s.Errors = append(s.Errors, fmt.Sprintf("route %s partition %s: %s", listing.Route, partition, listing.Error))
 			s.stopped = append(s.stopped, api.Lease{Route: listing.Route, Partition: partition, State: "stopped", Reason: listing.Error})
 		}
-	}
-}
-
-func addCounters(a, b lease.Counters) lease.Counters {
-	return lease.Counters{
-		Read: a.Read + b.Read, Written: a.Written + b.Written, Covered: a.Covered + b.Covered,
-		Filtered: a.Filtered + b.Filtered, Deduplicated: a.Deduplicated + b.Deduplicated,
-		DeadLettered: a.DeadLettered + b.DeadLettered, Dropped: a.Dropped + b.Dropped, Returned: a.Returned + b.Returned,
-		Unmatched: a.Unmatched + b.Unmatched,
 	}
 }
 
