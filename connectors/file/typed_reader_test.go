@@ -191,34 +191,6 @@ func TestOverwrittenParquetFileIsAGap(t *testing.T) {
 	}
 }
 
-func TestTypedFileIsDeletedWhenItsRecordsAreDurable(t *testing.T) {
-	eachTypedFormat(t, func(t *testing.T, cfg Config) {
-		write(t, cfg.Path, encodeTyped(t, cfg.Format, numberedObjects(0, 30)...))
-		cfg.Delete = true
-		input := typedSource(t, cfg).(*filesource.Source)
-		partition := input.NewPartition(filepath.Base(cfg.Path))
-		middle, err := input.Seek(t.Context(), partition, "25")
-		must(t, err)
-
-		reader := openReaders(t, cfg, connectors.Claim{Record: checkpoint.Record{Position: middle}})[0]
-		got, end, err := readRest(t, reader)
-		must(t, errors.Join(err, reader.Settle(t.Context(), middle)))
-		wantRecords(t, got, numberedObjects(25, 5))
-		fileSize(t, cfg.Path) // it is still there
-
-		must(t, reader.Settle(t.Context(), end))
-		for want, at := range map[error]message.Position{connectors.ErrGap: middle, connectors.ErrEndOfInput: end} {
-			later, err := input.Open(t.Context(), connectors.Claim{Partition: partition, Record: checkpoint.Record{Position: at}})
-			must(t, err)
-			if _, err := later.Read(t.Context()); !errors.Is(err, want) {
-				t.Errorf("after the deletion: %v, want %v", err, want)
-			}
-
-			must(t, later.Close())
-		}
-	})
-}
-
 func TestTypedFilesOfALake(t *testing.T) {
 	dir, content := t.TempDir(), encodeTyped(t, format.Parquet, `{"id":1}`)
 	for _, name := range []string{

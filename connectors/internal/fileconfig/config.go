@@ -18,7 +18,7 @@ import (
 
 // Config is the endpoint's configuration, as source or as sink.
 type Config struct {
-	Path           string            `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. With exit_on_empty and an output that is one file, they are read in the order of their names, unless delete is set. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
+	Path           string            `yaml:"path" names:"file" doc:"Source: a file, or a pattern such as logs/*.csv, where each file is a partition; ** matches directories, but follows no links. With exit_on_empty and an output that is one file, they are read in the order of their names, unless delete or move_to is set. A named pipe, or - for standard input, is read once. Sink: the file to append to, a pipe, or - for standard output; ${partition} becomes the name of the partition. With name_by: source_position: the directory of the parts."`
 	Format         string            `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. parquet, avro: [files with a schema](../../../guides/files.md#read-parquet-and-avro), and the default for paths with these extensions. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
 	Encoding       string            `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
 	Delimiter      string            `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
@@ -32,7 +32,10 @@ type Config struct {
 	Idempotency    bool              `yaml:"idempotency" doc:"Sinks: true turns name_by: auto into source_position."`
 	Fsync          string            `yaml:"fsync" default:"batch" enum:"off|batch|periodic" doc:"Sinks that append: batch waits for the disk before each commit of the position. periodic does so too, but commits at most once per fsync_interval_ms. off doesn't wait, so a crash of the machine may lose records. Parts always wait for the disk."`
 	FsyncInterval  time.Duration     `yaml:"fsync_interval_ms" default:"1000" min:"1ms" doc:"The shortest time between commits with fsync: periodic."`
-	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable, unless it has grown since. Never use a file name twice. Complete each file before its name matches the path, for example by moving it into place."`
+	Delete         bool              `yaml:"delete" doc:"Sources: delete each file once all of its records are durable. A name that comes again is a new file. Complete each file before its name matches the path, or set unchanged_for. See [drop folders](../../../guides/drop-folder.md)."`
+	MoveTo         string            `yaml:"move_to" names:"file" doc:"Sources: like delete, but move each file into this directory. If its name is taken there, the time of its last change is added to the name."`
+	CompleteFiles  bool              `yaml:"complete_files" doc:"Sources: files are complete when they appear, so a last row without a line end is read at once. Otherwise that row waits: for 10 s with delete or move_to, and else for its line end."`
+	UnchangedFor   time.Duration     `yaml:"unchanged_for" doc:"Sources: read a file only after it has not changed for this long, such as 1m. Use it for uploads that write in place."`
 	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories. The umask has no effect."`
 	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
 	IgnoreFolders  bool              `yaml:"ignore_folders" doc:"Sources: don't add a field for a folder such as day=2026-12-25/, and don't mention it."`
@@ -144,6 +147,7 @@ func (c *Config) Validate(side route.Side) []error {
 	errs = append(errs, c.ContentFormat().Validate(side)...)
 	errs = append(errs, c.Encryption.Validate()...)
 	errs = append(errs, c.checkFolders(side)...)
+	errs = append(errs, c.checkDropFolder(side)...)
 	if side == route.Output && c.ContentFormat().Name() == format.CSV && c.CSV.Header && c.NameBy != "source_position" {
 		for i, name := range c.CSV.Columns {
 			if slices.Contains(c.CSV.Columns[:i], name) {
@@ -169,12 +173,6 @@ func (c *Config) Validate(side route.Side) []error {
 		}
 
 		return errs
-	}
-
-	if c.Delete && (c.Mode == "subscribe" || c.Mode == "group_subscribe") {
-		bad("delete", "would take the file away from other subscribers (use mode: consume)")
-	} else if c.Delete && disk.IsPipe(c.Path) {
-		bad("delete", "is for files, not for a pipe")
 	}
 
 	switch c.Mode {

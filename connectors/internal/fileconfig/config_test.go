@@ -19,6 +19,15 @@ func TestConfigErrors(t *testing.T) {
 		{route.Input, Config{Path: "x", Format: "jsonl"}, `unknown format "jsonl"`},
 		{route.Input, Config{Path: "*.log", Mode: "subscribe"}, "each new file"},
 		{route.Input, Config{Path: "x", Mode: "subscribe", Delete: true}, "other subscribers"},
+		{route.Input, Config{Path: "x", Mode: "group_subscribe", MoveTo: "done"}, "move_to: would take the file away"},
+		{route.Input, Config{Path: "x", MoveTo: "done", Delete: true}, "contradicts delete"},
+		{route.Input, Config{Path: "in/x", MoveTo: "in/"}, "would match the moved files"},
+		{route.Input, Config{Path: "in/*/*.csv", MoveTo: "in"}, "would match the moved files"},
+		{route.Input, Config{Path: "in/**/*.csv", MoveTo: "in/done"}, "would match the moved files"},
+		{route.Input, Config{Path: "-", UnchangedFor: 1}, "unchanged_for: is for files"},
+		{route.Input, Config{Path: "x", Mode: "subscribe", UnchangedFor: 1}, "is for whole files"},
+		{route.Input, Config{Path: "x.avro", CompleteFiles: true}, "has no lines"},
+		{route.Output, Config{Path: "x", MoveTo: "done"}, "move_to: has an effect only on an input"},
 		{route.Input, Config{Path: "x", Delimiter: "0xzz"}, "not one byte in hex"},
 		{route.Input, Config{Path: "x", Format: "csv"}, "csv.columns: is required"},
 		{route.Input, Config{Path: "x", Format: "csv", CSV: CSVConfig{Header: true, Separator: "::"}}, "csv.separator: must be one ASCII byte"},
@@ -40,6 +49,12 @@ func TestConfigErrors(t *testing.T) {
 		{Path: "x", Format: "csv", NameBy: "source_position", CSV: CSVConfig{Header: true, Columns: []string{"a", "a"}}}} {
 		if errs := ok.Validate(route.Output); len(errs) > 0 {
 			t.Errorf("%+v: %v", ok, errs)
+		}
+	}
+
+	for path, target := range map[string]string{"in/*.csv": "in/done", "in/**/*.csv": "in/.done", "in/**": "inbox"} {
+		if errs := (&Config{Path: path, MoveTo: target}).Validate(route.Input); len(errs) > 0 {
+			t.Errorf("%s to %s: %v", path, target, errs)
 		}
 	}
 

@@ -102,8 +102,6 @@ func (r *Reader) detectContent(final bool) (ok bool, err error) {
 		return false, err
 	}
 
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
 	r.content = c
 	return true, nil
 }

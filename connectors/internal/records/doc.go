@@ -4,6 +4,5 @@
 // doesn't count. A compressed file is decompressed again up to the position.
 //
 // Reading ahead decodes blocks on several cores. A block is used only if the previous record ends exactly at
-// its start, so it never changes the result. delete: true removes whole files and never single lines, so that
-// positions stay valid.
+// its start, so it never changes the result.
 package records

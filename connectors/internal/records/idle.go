@@ -15,30 +15,24 @@ const (
 
 // IdleState implements idle.Reader.
 func (r *Reader) IdleState() idle.State {
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-
-	state := idle.State{IsBusy: r.deletion.ended && !r.deletion.deleted}
 	switch {
-	case !r.hasRest:
-	case r.content.EndError(true) != nil:
-		state.Waits = waitsForRest
-	default:
-		state.Waits = waitsForLineEnd
+	case r.AwaitsLineEnd():
+		return idle.State{Waits: waitsForLineEnd}
+	case r.hasRest:
+		return idle.State{Waits: waitsForRest}
 	}
 
-	return state
+	return idle.State{}
 }
+
+// AwaitsLineEnd reports whether the last Read has left a row that lacks only its line end.
+func (r *Reader) AwaitsLineEnd() bool { return r.hasRest && r.content.EndError(true) == nil }
 
 // IdleState implements idle.Reader.
 func (r *TypedReader) IdleState() idle.State {
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-
-	state := idle.State{IsBusy: r.input.Config.Delete && r.deletion.finished != nil && r.deletion.records > 0}
 	if r.isIncomplete {
-		state.Waits = waitsForRest
+		return idle.State{Waits: waitsForRest}
 	}
 
-	return state
+	return idle.State{}
 }

@@ -19,8 +19,8 @@ type Input struct {
 	Spec   *route.Spec
 	Shared bool // all nodes mount the files
 	IsPipe bool // read once and in order: standard input, a named pipe
-	// QuietPeriod is how long an unfinished last record must stay unchanged until exit_on_empty
-	// treats it as finished.
+	// QuietPeriod is how long an unfinished last record must stay unchanged until it counts
+	// as finished, in a file that is known to be complete.
 	QuietPeriod time.Duration
 	// MinReadAhead is how many bytes must be left in the file to start reading ahead.
 	MinReadAhead int64

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 )
 
 // indexLineEnd returns the index of the first delimiter in text, or -1.
@@ -39,4 +40,17 @@ func (r *Reader) findLineEnd(ctx context.Context, offset int64, delimiter []byte
 			return offset, false, nil
 		}
 	}
+}
+
+// endsWithBlankLines reports whether only line ends follow the position, in a file that will be taken away.
+// No later batch would say that it was read to its end.
+func (r *Reader) endsWithBlankLines() bool {
+	config := r.input.Config
+	if !fileconfig.TakesFiles(config) || config.HasBlankLines() || r.content.BytesLeft(r.position.Offset) > HeadBytes {
+		return false
+	}
+
+	rest := make([]byte, HeadBytes)
+	n, isEnd, err := r.content.ReadAt(r.life, rest, r.position.Offset)
+	return err == nil && isEnd && config.Delimiter == "" && len(bytes.Trim(rest[:n], "\r\n")) == 0
 }

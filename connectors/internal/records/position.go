@@ -9,7 +9,7 @@ import (
 )
 
 // Position is where the next record begins. Its token is the JSON of this struct, and its sort
-// key is the number of the record.
+// key is the number of the record in the partition.
 type Position struct {
 	Offset int64 `json:"offset"`
 	Record int64 `json:"record"`
@@ -17,7 +17,7 @@ type Position struct {
 	// nothing is lost.
 	AtEnd bool `json:"end,omitempty"`
 	// Unterminated: the record before this position had no line end. It was delivered because
-	// exit_on_empty says that the file is complete.
+	// the file was known to be complete.
 	Unterminated bool `json:"open,omitempty"`
 	// File is the identity of the file that Offset is in. Positions inside a reader don't have
 	// it.
@@ -25,6 +25,11 @@ type Position struct {
 	// Tail identifies the end of a Parquet file. Its beginning has only one column, and may stay the same
 	// when the file is written again.
 	Tail string `json:"tail,omitempty"`
+	// Base is the number of the file's first record, if earlier files of the same name were taken away.
+	// Record counts from there. Releases that don't know it refuse the position.
+	Base int64 `json:"base,omitempty"`
+	// Seal tells a file that will be taken away from a later one with the same identity.
+	Seal string `json:"seal,omitempty"`
 }
 
 func (p Position) Encode() message.Position {
@@ -51,8 +56,19 @@ func (p Position) Encode() message.Position {
 		b = append(append(append(b, `,"tail":"`...), p.Tail...), '"')
 	}
 
-	return message.Position{Token: append(b, '}'), Sort: message.SortKey(p.Record)}
+	if p.Base != 0 {
+		b = strconv.AppendInt(append(b, `,"base":`...), p.Base, 10)
+	}
+
+	if p.Seal != "" {
+		b = append(append(append(b, `,"seal":"`...), p.Seal...), '"')
+	}
+
+	return message.Position{Token: append(b, '}'), Sort: message.SortKey(p.Number())}
 }
+
+// Number returns the number of the next record in the partition.
+func (p Position) Number() int64 { return p.Base + p.Record }
 
 func ParsePosition(p message.Position) (Position, error) {
 	var at Position
@@ -64,7 +80,7 @@ func ParsePosition(p message.Position) (Position, error) {
 		return at, fmt.Errorf("position %q of a file: %w", p.Token, err)
 	}
 
-	if n, ok := p.Number(); !ok || n != at.Record || at.Offset < 0 {
+	if n, ok := p.Number(); !ok || n != at.Number() || at.Offset < 0 {
 		return at, fmt.Errorf("position %q of a file does not fit its sort key %q", p.Token, p.Sort)
 	}
 

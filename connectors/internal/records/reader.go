@@ -41,6 +41,11 @@ type recordReader interface {
 
 // Reader reads one file for one run.
 type Reader struct {
+	// IsComplete is asked if the last row has no line end. It reports whether the writer has finished the file.
+	IsComplete func() bool
+	// KeepsFile makes Close leave the file open.
+	KeepsFile bool
+
 	input   *Input
 	claim   connectors.Claim
 	file    content.File
@@ -80,7 +85,6 @@ type Reader struct {
 	head       fileHead
 	ahead      aheadState
 	estimate   blockEstimate
-	deletion   deletionState
 
 	// life ends with Close. This also ends a Read that waits.
 	life wait.Lifetime
@@ -141,6 +145,7 @@ func (s *Input) configureReader(f content.File, path string, claim connectors.Cl
 		exitOnEmpty:    spec.ExitOnEmpty,
 		filtersBlank:   s.Config.HasBlankLines() && readsFields(spec, s.Config.Encryption.TrimExtension(path)),
 		life:           wait.NewLifetime(),
+		IsComplete:     func() bool { return s.Config.CompleteFiles },
 	}
 	if r.maxRecordBytes <= 0 {
 		r.maxRecordBytes = defaultMaxRecordBytes
@@ -245,7 +250,7 @@ func (r *Reader) Read(ctx context.Context) (*message.Batch, error) {
 
 		rest := size - r.position.Offset
 		torn := r.content.EndError(true) != nil
-		if rest > 0 && r.isPipe && exact || (rest > 0 || torn) && r.exitOnEmpty && !r.isPipe {
+		if r.isFinalRest(rest, exact, torn) {
 			more, err := r.awaitGrowth(ctx)
 			if err != nil {
 				return nil, err
@@ -280,12 +285,22 @@ func (r *Reader) Read(ctx context.Context) (*message.Batch, error) {
 			if err := r.checkPath(); err != nil {
 				return nil, err
 			}
-
-			r.markEnd(!torn) // a torn member is still being written
 		}
 
 		return nil, connectors.ErrEndOfInput
 	}
+}
+
+// isFinalRest reports whether the content ends with an unfinished record that nobody will continue.
+func (r *Reader) isFinalRest(rest int64, isExact, isTorn bool) bool {
+	switch {
+	case r.isPipe:
+		return rest > 0 && isExact
+	case r.exitOnEmpty:
+		return rest > 0 || isTorn
+	}
+
+	return rest > 0 && !isTorn && r.IsComplete()
 }
 
 // awaitGrowth waits for the quiet period and reports whether the file has grown.
@@ -419,6 +434,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 	r.updateEstimate(b, from.Offset)
 
 	end := r.position
+	end.AtEnd = end.AtEnd || r.endsWithBlankLines()
 	from.File, end.File = r.head.text, r.head.text
 	b.From, b.End, b.Positions = from.Encode(), end.Encode(), positioner{file: r.head.text}
 
@@ -494,6 +510,9 @@ func (r *Reader) Stat() (os.FileInfo, error) {
 	return info, nil
 }
 
+// Settle implements connectors.Reader. There is nothing to do.
+func (r *Reader) Settle(context.Context, message.Position) error { return nil }
+
 // Lag implements connectors.Reader, in bytes.
 func (r *Reader) Lag() int64 { return max(r.lag.Load(), 0) }
 
@@ -502,5 +521,9 @@ func (r *Reader) Close() error {
 	r.life.End()
 	r.stopReadAhead()
 	r.content.Close()
+	if r.KeepsFile {
+		return nil
+	}
+
 	return r.file.Close()
 }

@@ -32,10 +32,6 @@ func (r *Reader) checkStart(ctx context.Context) error {
 
 	r.positionChecked = true
 	r.position.AtEnd = false
-	if r.wasAtEnd {
-		r.markEnd(false)
-	}
-
 	r.wasAtEnd = false
 	if r.position.Unterminated {
 		if err := r.skipLateLineEnd(ctx); err != nil {

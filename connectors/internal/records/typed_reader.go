@@ -16,7 +16,6 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
@@ -30,6 +29,9 @@ const MemoryPerTurn = 32 << 20
 
 // TypedReader reads one Parquet or Avro file for one run. It has the file open only while it decodes.
 type TypedReader struct {
+	// Held is read instead of the file at the path, if it is set. Its owner closes it.
+	Held *os.File
+
 	input *Input
 	claim connectors.Claim
 	path  string
@@ -48,18 +50,9 @@ type TypedReader struct {
 	decoder  typedDecoder
 
 	isIncomplete bool // the last Read has found an unfinished file
-	deletion     typedDeletion
 }
 
 var _ connectors.WaitCounter = (*TypedReader)(nil)
-
-// typedDeletion is the deletionState of a TypedReader.
-type typedDeletion struct {
-	mu       sync.Mutex
-	finished fs.FileInfo // nil until the file was read to its end
-	records  int64
-	settled  int64
-}
 
 // NewTypedReader returns a reader of the file at path, or of an open pipe.
 func (s *Input) NewTypedReader(claim connectors.Claim, path string, at Position, pipe *os.File) *TypedReader {
@@ -104,7 +97,6 @@ func (r *TypedReader) Read(ctx context.Context) (*message.Batch, error) {
 	case errors.Is(err, io.EOF):
 		r.position.AtEnd = true
 		r.lag.Store(0)
-		r.markFinished()
 	case !r.isIncomplete || r.input.IsPipe:
 		return nil, err
 	case r.claim.Spec.ExitOnEmpty:
@@ -130,12 +122,20 @@ func (r *TypedReader) isIdle() bool {
 		return r.position.AtEnd
 	}
 
-	now, err := os.Stat(r.path)
+	now, err := r.statFile()
 	if err != nil {
 		return r.position.AtEnd && errors.Is(err, fs.ErrNotExist)
 	}
 
 	return r.idleAt != nil && isUnchanged(r.idleAt, now)
+}
+
+func (r *TypedReader) statFile() (fs.FileInfo, error) {
+	if r.Held != nil {
+		return r.Held.Stat()
+	}
+
+	return os.Stat(r.path)
 }
 
 func isUnchanged(before, now fs.FileInfo) bool {
@@ -229,11 +229,11 @@ func (r *TypedReader) openContent(ctx context.Context) (_ io.ReaderAt, size int6
 
 // openFile opens the path, and checks that it leads to the file of the position.
 func (r *TypedReader) openFile() (err error) {
-	if r.file != nil {
-		_ = r.file.Close()
+	r.releaseFile()
+	if r.file = r.Held; r.file == nil {
+		r.file, err = disk.OpenRegular(r.input.Spec.Access, r.path)
 	}
 
-	r.file, err = disk.OpenRegular(r.input.Spec.Access, r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return disk.GapError(fmt.Errorf("%s was deleted before it was read to its end: the position is record %d", r.path, r.position.Record))
 	} else if err != nil {
@@ -307,48 +307,8 @@ func (r *TypedReader) changedError() error {
 	return disk.GapError(fmt.Errorf("%s was %w: the position is record %d", r.path, ErrRewritten, r.position.Record))
 }
 
-// Settle implements connectors.Reader.
-func (r *TypedReader) Settle(_ context.Context, position message.Position) error {
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-
-	settled, _ := position.Number()
-	r.deletion.settled = max(r.deletion.settled, settled)
-	return r.deleteFinished()
-}
-
-// Finish implements connectors.Finisher. Read only logs it if it can't delete the file.
-func (r *TypedReader) Finish(context.Context) error {
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-	return r.deleteFinished()
-}
-
-func (r *TypedReader) markFinished() {
-	r.deletion.mu.Lock()
-	defer r.deletion.mu.Unlock()
-
-	r.deletion.finished, r.deletion.records = r.stat, r.position.Record
-	if err := r.deleteFinished(); err != nil && r.claim.Log != nil {
-		r.claim.Log.Warn("cannot delete a file that was read to its end", "error", err)
-	}
-}
-
-// deleteFinished deletes a file whose records are all durable. A file without records stays, since no
-// position says that it was read. The caller holds deletion.mu.
-func (r *TypedReader) deleteFinished() error {
-	state := &r.deletion
-	if !fileconfig.TakesFiles(r.input.Config) || state.finished == nil || state.settled < max(state.records, 1) {
-		return nil
-	}
-
-	isDeleted, err := deleteFile(r.claim, r.path, func(there fs.FileInfo) bool { return isUnchanged(state.finished, there) })
-	if isDeleted {
-		state.finished = nil
-	}
-
-	return err
-}
+// Settle implements connectors.Reader. There is nothing to do.
+func (r *TypedReader) Settle(context.Context, message.Position) error { return nil }
 
 // Waits counts how often the reader has waited for its turn, like message.Budget.Waits.
 func (r *TypedReader) Waits() (begun, ended int64) { return r.turns.Waits() }
@@ -360,11 +320,16 @@ func (r *TypedReader) closeFile() {
 	r.decoder.close()
 	r.unpacked.close()
 	r.turn.Release()
-	if r.file != nil {
+	r.releaseFile()
+	r.pool = nil
+}
+
+func (r *TypedReader) releaseFile() {
+	if r.file != nil && r.file != r.Held {
 		_ = r.file.Close() // nothing is written
 	}
 
-	r.file, r.pool = nil, nil
+	r.file = nil
 }
 
 // Close implements connectors.Reader.

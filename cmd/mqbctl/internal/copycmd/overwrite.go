@@ -47,7 +47,7 @@ func (o *copyOptions) checkOverwrite(spec *route.Spec, source route.SourceCapabi
 // consumesRecords reports whether a copy takes its records away from the next one.
 func consumesRecords(input route.Endpoint, source route.SourceCapabilities) bool {
 	if files, ok := input.Config.(*file.Config); ok {
-		return files.Delete
+		return files.Delete || files.MoveTo != ""
 	}
 
 	if inputs, ok := input.Config.(*sequence.Config); ok {

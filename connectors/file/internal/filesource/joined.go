@@ -28,9 +28,13 @@ func IsJoined(p connectors.Partition) bool { return p.Attributes[attrJoined] != 
 // Partitions implements connectors.Source. Each file is one. But an output that is a single file takes only
 // one partition, so a route that ends reads its files one after another.
 func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error) {
+	if fileconfig.TakesFiles(s.Config) {
+		return s.listTaken(ctx)
+	}
+
 	files, err := s.listFiles(ctx, true)
 	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
-	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || fileconfig.TakesFiles(s.Config) || s.isNested {
+	if len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || s.isNested {
 		return files, err
 	}
 
@@ -174,7 +178,7 @@ func (r *joinedReader) openFile(ctx context.Context, at joinedPosition) error {
 		return r.claim.Reject(ctx, bad)
 	}
 
-	next, err := r.source.Open(ctx, claim)
+	next, err := r.source.openNow(ctx, claim)
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (s *Source) Seek(ctx context.Context, p connectors.Partition, value string)
 	spec.Input.Middlewares, spec.Output = nil, route.Endpoint{} // so that no blank line is filtered
 	last := s.earliestPosition()
 	budget := message.NewBudget(message.DefaultBudget)
-	r, err := s.Open(ctx, connectors.Claim{
+	r, err := s.openNow(ctx, connectors.Claim{
 		Partition: p, Record: checkpoint.Record{Position: last}, Spec: &spec, Budget: budget, Gate: func() error { return nil },
 		Reject: func(context.Context, connectors.BadRecord) error { return nil }, Log: slog.New(slog.DiscardHandler),
 	})

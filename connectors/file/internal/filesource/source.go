@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 	"unicode/utf8"
 
 	"github.com/bmatcuk/doublestar/v4"
@@ -48,6 +49,9 @@ type Source struct {
 	knownLogs sync.Map    // names of logs that were listed; see withoutRotated
 	listings  listings
 	isNested  bool // in another input
+
+	// Now is time.Now, except in tests.
+	Now func() time.Time
 }
 
 func New(config any, site connectors.Site) (connectors.Source, error) {
@@ -57,7 +61,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 		return nil, fmt.Errorf("file source: %w", err)
 	}
 
-	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested}
+	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now}
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
 		s.root = path.Dir(p)
@@ -135,6 +139,14 @@ func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded st
 		return "", nil
 	}
 
+	if s.Config.UnchangedFor > 0 { // an upload may still begin again
+		return recorded, nil
+	}
+
+	if fileconfig.TakesFiles(s.Config) {
+		return s.identifyTaken(name, recorded)
+	}
+
 	if recorded == "" {
 		name = s.firstFile(name)
 	}
@@ -173,6 +185,18 @@ func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded st
 
 // Open implements connectors.Source.
 func (s *Source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	switch {
+	case fileconfig.TakesFiles(s.Config):
+		return s.openTaking(claim)
+	case s.Config.UnchangedFor > 0:
+		return s.openWhenUnchanged(claim)
+	}
+
+	return s.openNow(ctx, claim)
+}
+
+// openNow returns a reader that neither waits for its file nor takes it away.
+func (s *Source) openNow(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	if IsJoined(claim.Partition) {
 		return s.openJoined(ctx, claim)
 	}
@@ -267,6 +291,10 @@ func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connecto
 // Check implements connectors.Source. It opens each file.
 func (s *Source) Check(ctx context.Context) error {
 	parts, err := s.listFiles(ctx, true)
+	if s.isAwaited(err) {
+		return nil
+	}
+
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/internal/idle"
 )
 
@@ -24,9 +25,24 @@ func (s *Source) Stamp(p connectors.Partition) (string, error) {
 		return "", err
 	}
 
+	stamp, err := stampFile(name)
+	if err != nil || !fileconfig.TakesFiles(s.Config) {
+		return stamp, err
+	}
+
+	// The order matters, since a file moves from its name to the aside directory.
+	aside, err := stampFile(asideDirectory(name))
+	if aside == idle.Gone {
+		return stamp, nil
+	}
+
+	return stamp + "+" + aside, err
+}
+
+func stampFile(name string) (string, error) {
 	var info unix.Stat_t
 	switch err := unix.Stat(name, &info); {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR):
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ENAMETOOLONG):
 		return idle.Gone, nil
 	case err != nil:
 		return "", fmt.Errorf("file source: stat %s: %w", name, err)

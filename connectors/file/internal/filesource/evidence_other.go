@@ -1,0 +1,9 @@
+//go:build !linux
+
+package filesource
+
+import "os"
+
+func birthTime(*os.File) int64 { return 0 }
+
+func hasWriter(*os.File) bool { return false }
