@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files drop-folders wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -71,6 +71,10 @@ soak-files:
 	$(SOAK_TEST) ./test/system/differential -all
 	MQB_PARQUET_SEEDS=400 MQB_PARQUET_READ_SEEDS=200 MQB_CODEC_SEEDS=400 MQB_REGISTRY_SCHEMAS=40 $(SOAK_TEST) -skip 'TestFilesOfAllPrograms|TestOrdinarySizes' ./test/system/formats/...
 	MQB_OBJECTS=1000000 $(SOAK_TEST) -run TestManyObjects ./connectors/objectstore
+
+# Generated histories of a drop folder, with kills and freezes.
+soak-drop-folders:
+	MQB_DROP_HISTORIES=2000 MQB_DROP_SEED=$(SEED) $(SOAK_TEST) -run TestDropFolderHistories ./connectors/file
 
 # All types of Spark, pandas, polars and DuckDB, into PostgreSQL and into Parquet that all four read.
 soak-programs:

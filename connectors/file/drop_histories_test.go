@@ -185,7 +185,7 @@ func (h *dropHistory) deliver(isInPlace bool) {
 		*next = *h.last()
 		next.values, next.isLost = slices.Clone(next.values), false
 	} else {
-		for n := h.random.IntN(6); n > 0 || h.cfg.IsTyped() && len(next.values) == 0; n-- {
+		for n := h.random.IntN(6); n > 0 || h.kind == "parquet" && len(next.values) == 0; n-- {
 			next.values = append(next.values, h.newValue())
 		}
 

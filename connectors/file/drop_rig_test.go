@@ -76,6 +76,11 @@ func (d *dropFolder) content(values ...string) string {
 		return string(pack(d, codec.Gzip, "v\n"+text))
 	}
 
+	if len(rows) == 0 { // the header of Avro ends with the marker that also ends each block
+		file := d.content("x")
+		return file[:strings.Index(file, file[len(file)-16:])+16]
+	}
+
 	return encodeTyped(d.T, d.kind, rows...)
 }
 

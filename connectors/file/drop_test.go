@@ -106,7 +106,7 @@ func TestFileThatIsMovedBackIsLoadedOrAGap(t *testing.T) {
 
 func TestFileWithoutRecordsIsDeletedAfterAWhile(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"txt", "csv", "csv.gz"} {
+	for _, kind := range []string{"txt", "csv", "csv.gz", "avro"} {
 		d := newDropFolder(t, kind, deleting)
 		for _, value := range []string{"a", "b"} {
 			d.send()
