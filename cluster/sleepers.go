@@ -94,11 +94,13 @@ func (s *sleepers) review(ctx context.Context, source idle.Source, listed map[st
 	}
 
 	s.pause = sleeperInterval
-	found, err := s.sortSleepers(source, asleep, listed)
-	if err != nil {
-		return err
+	kv, _ := s.mirrors.routes.Snapshot().Get(s.keys.Route(s.target.name))
+	route, err := lease.Decode[lease.Route](kv.Value)
+	if s.isBehind = err != nil || route.UID != s.target.uid || route.Generation != s.target.generation; s.isBehind {
+		return nil // another lister is about to replace this one
 	}
 
+	found := s.sortSleepers(source, &route, asleep, listed)
 	if err := s.wake(ctx, found.changed, append(found.outdated, s.checkRecords(ctx, found.unchecked)...), listed, guard); err != nil {
 		return err
 	}
@@ -121,13 +123,7 @@ type sortedSleepers struct {
 	foreign   []sleeper // this generation of the route doesn't read them
 }
 
-func (s *sleepers) sortSleepers(source idle.Source, asleep []sleeper, listed map[string]connectors.Partition) (found sortedSleepers, _ error) {
-	kv, _ := s.mirrors.routes.Snapshot().Get(s.keys.Route(s.target.name))
-	route, err := lease.Decode[lease.Route](kv.Value)
-	if err != nil || route.UID != s.target.uid || route.Generation != s.target.generation {
-		return found, errStale
-	}
-
+func (s *sleepers) sortSleepers(source idle.Source, route *lease.Route, asleep []sleeper, listed map[string]connectors.Partition) (found sortedSleepers) {
 	maySleep := s.mirrors.maySleep()
 	for _, partition := range asleep {
 		sleep, id := partition.value.Asleep, partition.value.ID
@@ -143,14 +139,14 @@ func (s *sleepers) sortSleepers(source idle.Source, asleep []sleeper, listed map
 		// A route with exit_on_empty reads its input again only when it starts.
 		case hasChanged && (!s.target.spec.ExitOnEmpty || s.unchecked[partition.Key] || stamp == idle.Gone || sleep.Stamp == idle.Gone):
 			found.changed = append(found.changed, partition)
-		case !maySleep, !sleep.IsCurrent(&route, id), s.keepAwake && s.unchecked[partition.Key]:
+		case !maySleep, !sleep.IsCurrent(route, id), s.keepAwake && s.unchecked[partition.Key]:
 			found.outdated = append(found.outdated, partition)
 		case s.unchecked[partition.Key]:
 			found.unchecked = append(found.unchecked, partition)
 		}
 	}
 
-	return found, nil
+	return found
 }
 
 // checkRecords returns the sleepers that only a run can check, or whose records are not as they left them.

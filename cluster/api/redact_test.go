@@ -67,7 +67,7 @@ func markersIn(t *testing.T, value any) (fields []string) {
 // shownFields never have a text of a connector or a server, except the names of partitions and fields.
 var shownFields = strings.Fields(`
 	Cause.Kind Cause.Side Cause.Leg Cause.Field
-	PartitionStatus.Route PartitionStatus.Partition PartitionStatus.State PartitionStatus.Guarantee LegStatus.Name LegStatus.Guarantee RouteStatus.Route
+	PartitionStatus.Route PartitionStatus.Partition PartitionStatus.State PartitionStatus.Guarantee PartitionStatus.Waits LegStatus.Name LegStatus.Guarantee RouteStatus.Route
 	Run.Route Run.Partition Run.Node
 	Event.Node Event.Instance Event.Kind Event.Route Event.Partition Event.Subject Events.Cursor Unreachable.Node Unreachable.Error
 	Checkpoint.Route Checkpoint.Key Checkpoint.Partition Checkpoint.Leg Checkpoint.Series Checkpoint.Run Checkpoint.Store Checkpoints.ResetWarning

@@ -19,15 +19,19 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/memory"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -52,6 +56,7 @@ type world struct {
 
 	mu    sync.Mutex
 	bytes map[string]int // written to the coordinator, by the kind of key
+	lines map[string]int // how often the database has got each payload; nil if they aren't counted
 }
 
 // fault makes one step of the database fail.
@@ -91,7 +96,10 @@ func inWorld(t *testing.T, partitions int, run func(w *world)) {
 			}
 		}()
 
-		w.catalog = catalog.New(catalog.Config{Coordinator: w.store.Client(), Keys: w.keys, Cluster: "mqb", Registry: w.registry()})
+		w.catalog = catalog.New(catalog.Config{Coordinator: w.store.Client(), Keys: w.keys, Cluster: "mqb", Registry: w.registry(),
+			OpenStore: func(ctx context.Context, spec *route.Spec) (checkpoint.Store, func() error, error) {
+				return actors.OpenStore(ctx, w.registry(), spec, connectors.Env{}, w.store.Client(), w.keys)
+			}})
 		run(w)
 	})
 }
@@ -106,9 +114,11 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) apply() {
+func (w *world) apply() { w.applyRoute("r", "input: {topic: {}}, output: {database: {}}") }
+
+func (w *world) applyRoute(name, spec string) {
 	w.t.Helper()
-	applied, err := w.catalog.Apply(w.t.Context(), []byte("routes: {r: {input: {topic: {}}, output: {database: {}}}}"), catalog.ApplyOptions{})
+	applied, err := w.catalog.Apply(w.t.Context(), []byte("routes: {"+name+": {"+spec+"}}"), catalog.ApplyOptions{})
 	w.must(err)
 	w.must(applied[0].Err)
 }
@@ -122,6 +132,7 @@ func (w *world) produce(records int64) {
 type node struct {
 	*cluster.Node
 	link   *link
+	actors atomic.Pointer[actors.Node]
 	api    http.Handler
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -134,7 +145,12 @@ func (w *world) start(names ...string) {
 		log := slog.New(slog.DiscardHandler)
 		var err error
 		n.Node, err = cluster.NewNode(cluster.Config{Name: name, Cluster: "mqb", Coordinator: n.link, Registry: w.registry(), Log: log,
-			LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) }})
+			LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
+			NewRunner: func(config actors.Config) (cluster.Runner, error) {
+				runner, err := actors.New(config)
+				n.actors.Store(runner)
+				return runner, err
+			}})
 		w.must(err)
 
 		rates := api.NewRateWatch(w.store.Client(), w.keys)
@@ -227,7 +243,12 @@ func (w *world) measure(during func()) (byKind map[string]int, total int) {
 
 func (w *world) registry() *connectors.Registry {
 	newConfig := func() any { return new(struct{}) }
-	return connectors.NewRegistry([]connectors.Type{{
+	return connectors.NewRegistry([]connectors.Type{file.Type(), {
+		EndpointType: route.EndpointType{Name: "listener", NewConfig: newConfig, Source: func(any) route.SourceCapabilities {
+			return route.SourceCapabilities{Resume: route.ResumeAtPosition, Locality: route.EveryNode}
+		}},
+		NewSource: func(any, connectors.Site) (connectors.Source, error) { return topic{w}, nil },
+	}, {
 		EndpointType: route.EndpointType{Name: "topic", NewConfig: newConfig, Source: func(any) route.SourceCapabilities {
 			return route.SourceCapabilities{StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Locality: route.Shared}
 		}},
@@ -249,19 +270,29 @@ func (w *world) registry() *connectors.Registry {
 				},
 			}, nil
 		},
-	}}, nil)
+	}}, middleware.Types())
 }
 
 type database struct{ w *world }
 
-func (d database) Write(ctx context.Context, _ *message.Batch, _, _ int) error {
+func (d database) Write(ctx context.Context, batch *message.Batch, from, to int) error {
 	if took := time.Duration(d.w.writeTime.Load()); took > 0 {
 		if err := wait.Sleep(ctx, took); err != nil {
 			return err
 		}
 	}
 
-	return d.w.fail("write")
+	if err := d.w.fail("write"); err != nil {
+		return err
+	}
+
+	d.w.mu.Lock()
+	defer d.w.mu.Unlock()
+	for i := from; i < to && d.w.lines != nil; i++ {
+		d.w.lines[string(batch.Payload(i))]++
+	}
+
+	return nil
 }
 
 func (database) Close() error { return nil }
