@@ -206,7 +206,8 @@ func (job partitionJob) checkLimits(phase phaseCost, size int) (failed error) {
 	check(isLimited && phase.name == "backlog", "MiB", phase.peakMiB, 400)
 	check(isLimited && (phase.name == "idle" || phase.name == "trickle"), "sockets", phase.sockets[0], job.maxSockets)
 
-	if (isLimited || phase.name == "start") && phase.epochs != float64(size) {
+	// Files that sleep have no series.
+	if (isLimited || phase.name == "start" && job.name != "partitions-files") && phase.epochs != float64(size) {
 		failed = errors.Join(failed, fmt.Errorf("%d partitions, %s: the sum of the epochs is %.0f", size, phase.name, phase.epochs))
 	}
 
