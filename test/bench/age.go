@@ -103,10 +103,10 @@ func (n *agedNode) awaitWritten(ctx context.Context, records int, pause time.Dur
 	for ; ; sleepContext(ctx, pause) {
 		metrics, err := n.scrape(ctx)
 		switch written := int(metrics.written); {
-		case err != nil || written == records:
-			return time.Since(began), err
-		case written > records || time.Since(began) > 2*stallTimeout:
-			return 0, fmt.Errorf("%d records are written, want %d", written, records)
+		case written == records:
+			return time.Since(began), nil
+		case written > records || time.Since(began) > 2*stallTimeout || ctx.Err() != nil: // a busy node may miss a scrape
+			return 0, errors.Join(fmt.Errorf("%d records are written, want %d", written, records), err)
 		}
 	}
 }
