@@ -54,3 +54,15 @@ func (s *Server) purgeRoute(r *http.Request, req PurgeRequest) (any, error) {
 	addAuditAttrs(r, "discard_outbox", req.DiscardOutbox, "removed", removed)
 	return Leftovers{list}, err
 }
+
+// Pruned is the answer to POST /v1/checkpoints/prune.
+type Pruned struct {
+	// Prefixes begin the keys of checkpoint records. There is one for each deleted route.
+	Prefixes []string `json:"prefixes"`
+}
+
+func (s *Server) pruneCheckpoints(r *http.Request) (any, error) {
+	prefixes, err := s.cfg.Catalog.PruneCheckpoints(r.Context())
+	addAuditAttrs(r, "routes", len(prefixes))
+	return Pruned{append([]string{}, prefixes...)}, err
+}

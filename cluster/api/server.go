@@ -196,6 +196,7 @@ func (s *Server) Handler() http.Handler {
 		"GET /v1/doctor":                            s.runDoctor,
 		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),
 		"POST /v1/routes/{route}/checkpoints/adopt": withBody(s.adoptCheckpoints),
+		"POST /v1/checkpoints/prune":                s.pruneCheckpoints,
 
 		"GET /v1/routes/{route}/versions":  s.listVersions,
 		"POST /v1/routes/{route}/rollback": withBody(s.rollBack),

@@ -132,8 +132,8 @@ func (c *Catalog) List(ctx context.Context) ([]Entry, error) {
 }
 
 // Delete removes a route with its assignments and partitions, and the owners release
-// them. Epochs and claimed marks stay forever, because a frozen owner may return with
-// an old epoch (invariant 6). A new route with the same name gets a new uid, so it
+// them. Epochs and claimed marks stay until PruneCheckpoints, because an owner may still
+// run with an old epoch (invariant 6). A new route with the same name gets a new uid, so it
 // never uses the old records.
 //
 // A route with an outbox is deleted with its drainer. That is refused while messages wait.

@@ -42,6 +42,11 @@ func (c *Client) Leftovers(ctx context.Context, route string) (v api.Leftovers, 
 	return v, c.call(ctx, http.MethodGet, routePath(route, "/leftovers"), nil, &v)
 }
 
+// PruneCheckpoints removes what the coordinator keeps for deleted routes.
+func (c *Client) PruneCheckpoints(ctx context.Context) (v api.Pruned, err error) {
+	return v, c.call(ctx, http.MethodPost, "/v1/checkpoints/prune", nil, &v)
+}
+
 // DeleteAndReport is Delete or DeleteDiscardingOutbox, and returns what stays.
 func (c *Client) DeleteAndReport(ctx context.Context, route string, discardsOutbox bool) (v api.Leftovers, err error) {
 	query := ""

@@ -23,7 +23,7 @@ func Command(c *cli.App) *cobra.Command {
 			return &api.Error{Message: "checkpoint needs show, set, reset or adopt", Code: api.CodeUsage, Hint: "see mqbctl help checkpoint"}
 		},
 	}
-	cmd.AddCommand(showCheckpointsCommand(c), setCommand(c), resetCommand(c), adoptCommand(c))
+	cmd.AddCommand(showCheckpointsCommand(c), setCommand(c), resetCommand(c), adoptCommand(c), pruneCommand(c))
 	return cmd
 }
 
