@@ -18,7 +18,7 @@ const unknownStamp = "?"
 type idleReader struct {
 	connectors.Reader
 	inner     idle.Reader
-	source    idle.Source
+	source    idle.Source[connectors.Partition]
 	partition connectors.Partition
 	// stamp is from before the current Read. Batches that follow each other keep the first one, which is
 	// safe: if it is outdated, the partition only wakes in vain.
@@ -45,7 +45,7 @@ type idleState struct {
 // openReader opens the input. It watches the reader if the partition may sleep.
 func (a *attempt) openReader(ctx context.Context, rt *runtime, claim connectors.Claim) (connectors.Reader, error) {
 	watch := &idleReader{partition: claim.Partition, hasEnded: claim.Resumed, end: claim.Record.Position}
-	if source, ok := connectors.As[idle.Source](rt.source); ok {
+	if source, ok := connectors.As[idle.Source[connectors.Partition]](rt.source); ok {
 		watch.source = source
 		watch.stamp = watch.takeStamp() // the reader may look at the input when it is opened
 	}

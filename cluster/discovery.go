@@ -310,7 +310,7 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 	// The route must not have been deleted and created again since its source was asked.
 	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
 	stored := d.mirrors.partitions.Snapshot()
-	sleepy, maySleep := connectors.As[idle.Source](lister.source)
+	sleepy, maySleep := connectors.As[idle.Source[connectors.Partition]](lister.source)
 	if maySleep {
 		lister.sleepers.partitions.updateTo(stored)
 	}

@@ -66,7 +66,7 @@ func (s *sleepers) isAsleep(key string) bool {
 }
 
 // review compares the sleepers with their source. listed has the keys of the partitions that the source has listed.
-func (s *sleepers) review(ctx context.Context, source idle.Source, listed map[string]connectors.Partition, guard []lease.Compare) error {
+func (s *sleepers) review(ctx context.Context, source idle.Source[connectors.Partition], listed map[string]connectors.Partition, guard []lease.Compare) error {
 	s.pause, s.isBehind = 0, false
 	var asleep []sleeper
 	own := 0
@@ -123,7 +123,7 @@ type sortedSleepers struct {
 	foreign   []sleeper // this generation of the route doesn't read them
 }
 
-func (s *sleepers) sortSleepers(source idle.Source, route *lease.Route, asleep []sleeper, listed map[string]connectors.Partition) (found sortedSleepers) {
+func (s *sleepers) sortSleepers(source idle.Source[connectors.Partition], route *lease.Route, asleep []sleeper, listed map[string]connectors.Partition) (found sortedSleepers) {
 	maySleep := s.mirrors.maySleep()
 	for _, partition := range asleep {
 		sleep, id := partition.value.Asleep, partition.value.ID

@@ -5,16 +5,15 @@
 // It keeps only its checkpoint record, so it continues there if it is listed again.
 package idle
 
-import "github.com/mqbridge/mqb/connectors"
-
 // Gone is the stamp of a partition whose data doesn't exist.
 const Gone = "gone"
 
 // Source is a connectors.Source whose partitions may sleep. Its readers must implement Reader.
-type Source interface {
+// P is connectors.Partition, which this package is not allowed to import.
+type Source[P any] interface {
 	// Stamp returns a short text that changes whenever a new run might find something to do. It is ""
 	// if the partition must not sleep. Stamp is cheap, and also works after Close.
-	Stamp(partition connectors.Partition) (string, error)
+	Stamp(partition P) (string, error)
 }
 
 // Reader is a connectors.Reader of a Source.

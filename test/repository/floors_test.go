@@ -15,7 +15,7 @@ import (
 // own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
-	{"access", "auth", "cause", "cgroup", "codec", "combine", "cpu", "durable", "heap", "hook", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "testkit", "version", "wait", "wording"},
+	{"access", "auth", "cause", "cgroup", "codec", "combine", "cpu", "durable", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "testkit", "version", "wait", "wording"},
 	{"fault", "message"},
 	{"removal", "route"},
 	{"convert", "dial", "urltemplate"},
@@ -24,7 +24,7 @@ var floors = [][]string{
 	{"checkpoint"},
 	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget"},
 	{"crypt", "folders", "replica", "tracing", "typed"},
-	{"connectors", "idle", "middleware"},
+	{"connectors", "middleware"},
 	{"actors"},
 	{"cluster"},
 	{"."},

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/idle"
 )
 
-var _ idle.Source = (*Source)(nil)
+var _ idle.Source[connectors.Partition] = (*Source)(nil)
 
 // Stamp implements idle.Source. It leaves out the device, whose number differs between nodes and restarts.
 func (s *Source) Stamp(p connectors.Partition) (string, error) {
