@@ -326,6 +326,10 @@ func (s *Store) nextPage(ctx context.Context, pages *api.ListObjectsV2Paginator)
 		return nil, err
 	}
 
+	if aws.ToBool(page.IsTruncated) && !pages.HasMorePages() {
+		return nil, errors.New("the store does not continue its listing (use a store with ListObjectsV2)")
+	}
+
 	return page, dial.CheckListing(page)
 }
 

@@ -12,8 +12,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
@@ -108,8 +111,10 @@ func (s *sink) letterFiles() ([]string, error) {
 		return []string{filepath.Clean(s.cfg.Path)}, nil
 	}
 
-	pattern := strings.NewReplacer(fileconfig.PartitionToken, "[^.]*", "*", `\*`, "?", `\?`, "[", `\[`, `\`, `\\`).Replace(s.cfg.Path)
-	return filepath.Glob(filepath.Clean(pattern))
+	pattern := strings.NewReplacer(fileconfig.PartitionToken, "[^.]*", "*", `\*`, "?", `\?`, "[", `\[`, "{", `\{`, "}", `\}`, `\`, `\\`).Replace(s.cfg.Path)
+	paths, err := doublestar.FilepathGlob(filepath.Clean(pattern), doublestar.WithFailOnIOErrors())
+	slices.Sort(paths)
+	return paths, err
 }
 
 // eachLetterFile skips files that don't exist.
