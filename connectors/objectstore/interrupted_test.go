@@ -18,6 +18,7 @@ import (
 
 // remoteTests are for the stores that are reached over HTTP.
 var remoteTests = storeTests{
+	"cut listing": testCutListing,
 	"hang-up": func(t *testing.T, store testStore) {
 		testInterruptedUpload(t, store, func(http.ResponseWriter) { panic(http.ErrAbortHandler) })
 	},

@@ -24,6 +24,8 @@ var folderTests = storeTests{
 	"changed while open": testChangedWhileOpen,
 	"file roots":         testFileRoots,
 	"permissions":        testPermissions,
+	"missing mount":      testMissingMount,
+	"lost mount":         testMountLostInAListing,
 	"locality":           testLocality,
 }
 

@@ -30,6 +30,7 @@ type round struct {
 
 	page       blob.Page // its objects are those that nextObject hasn't seen yet
 	isDeferred bool      // some objects must wait until the position has room for them
+	isVoid     bool      // the listing had no objects, so it doesn't end a sweep
 }
 
 // survey is what a listing shows.
@@ -56,7 +57,13 @@ func (r *reader) startRound(ctx context.Context) (*round, error) {
 		return nil, err
 	}
 
-	round.requests = round.surveyed.requests
+	// An empty listing may be that of a mount point without its mount. If it made us forget what was read,
+	// those objects would be read again when they return.
+	if round.requests = round.surveyed.requests; round.surveyed.matches == 0 {
+		round.page, round.isVoid = blob.Page{}, true
+		return round, r.checkFolder(round.surveyed)
+	}
+
 	if err := round.findLate(&found); err != nil {
 		return nil, err
 	}
@@ -72,6 +79,19 @@ func (r *reader) startRound(ctx context.Context) (*round, error) {
 	}
 
 	return round, nil
+}
+
+// checkFolder refuses a missing folder, unless the partition is still waiting for its first object.
+func (r *reader) checkFolder(listed listing) error {
+	if !listed.isMissing || len(r.progress.recent) == 0 && r.progress.ceiling == 0 {
+		return nil
+	}
+
+	return &connectors.Error{
+		Class: connectors.ClassRetryable,
+		Err:   fmt.Errorf("object_store: list %s: the folder no longer exists", r.source),
+		Hint:  "mount it, or create it again",
+	}
 }
 
 // collect begins the second listing together with other partitions, and keeps about a page of the objects that may
@@ -203,7 +223,10 @@ func (r *round) nextObject(ctx context.Context) (o blob.Object, ok bool, err err
 		}
 
 		if r.page.Next == "" {
-			r.progress.endSweep()
+			if !r.isVoid {
+				r.progress.endSweep()
+			}
+
 			return o, false, nil
 		}
 

@@ -18,6 +18,8 @@ type listing struct {
 	requests int
 	matches  int // objects of all partitions
 	isSorted bool
+	// isMissing is blob.Page.IsMissing.
+	isMissing bool
 }
 
 // listener gets the objects of one partition from a listing.
@@ -69,6 +71,7 @@ func (s *source) listFor(ctx context.Context, store objectStore, listeners []*li
 			result.now = page.Now
 		}
 
+		result.isMissing = result.isMissing || page.IsMissing
 		shares := map[int][]blob.Object{}
 		for _, o := range page.Objects {
 			result.isSorted, lastKey = result.isSorted && o.IsAfter(lastKey), o.Key

@@ -31,7 +31,7 @@ type Store interface {
 	Get(ctx context.Context, o Object, span Range) (io.ReadCloser, error)
 	// Put creates or replaces an object, durably.
 	Put(ctx context.Context, u Upload) error
-	// Delete removes an object. Only probes use it, and they don't need it to succeed.
+	// Delete removes an object. The credentials may lack that right, so nothing depends on its success.
 	Delete(ctx context.Context, key string) error
 	// Probe tests conditional writes.
 	Probe(ctx context.Context) error
@@ -122,6 +122,8 @@ type Page struct {
 	Folders []string  // keys that end with a slash
 	Next    string    // continues the listing; "" on the last page
 	Now     time.Time // by the clock of the store
+	// IsMissing means that the directory of the prefix doesn't exist. A bucket has no directories.
+	IsMissing bool
 }
 
 // Range is a part of an object. Length 0 means the rest.

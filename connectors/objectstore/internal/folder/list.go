@@ -21,11 +21,15 @@ import (
 // maxWalks bounds the listings whose state is kept between pages. Any other one reads its directories again.
 const maxWalks = 16
 
+var errRootChanged = errors.New("the folder was removed, replaced or unmounted during the listing")
+
 // walk lists keys in order. A directory has no order, so it holds the names of each one that it is in.
 type walk struct {
 	store *store
 	query blob.Query
 	after string // the last key of the previous page
+	// root is the directory of the prefix when the walk began, or nil if it was missing.
+	root fs.FileInfo
 	// pending are the keys to visit, with the next one at the end. Those of folders end with a slash.
 	pending []string
 }
@@ -45,7 +49,11 @@ func (s *store) List(ctx context.Context, query blob.Query) (blob.Page, error) {
 		}
 	}
 
-	if page.Next != "" && query.Limit > 1 { // one name is a check, which nobody continues
+	if err == nil {
+		page.IsMissing, err = w.checkRoot()
+	}
+
+	if err == nil && page.Next != "" && query.Limit > 1 { // one name is a check, which nobody continues
 		s.walks.Add(page.Next, w)
 	}
 
@@ -61,12 +69,27 @@ func (s *store) resumeWalk(query blob.Query) (*walk, error) {
 	_, w.after, _ = strings.Cut(query.Token, "/")
 
 	folder, _ := path.Split(query.Prefix)
-	if "/"+query.Prefix == s.base { // the folder around it may be out of reach
+	w.root, _ = os.Stat("/" + folder) // reading it reports any other error
+	if "/"+query.Prefix == s.base {   // the folder around it may be out of reach
 		w.pending = []string{query.Prefix + "/", query.Prefix}
 		return w, s.rules.CheckFile(s.base)
 	}
 
 	return w, w.enter(folder)
+}
+
+// checkRoot refuses a page if the directory has gone meanwhile. Its files would seem deleted.
+func (w *walk) checkRoot() (isMissing bool, err error) {
+	if w.root == nil {
+		return true, nil
+	}
+
+	folder, _ := path.Split(w.query.Prefix)
+	if now, err := os.Stat("/" + folder); err != nil || !os.SameFile(w.root, now) {
+		return false, errRootChanged
+	}
+
+	return false, nil
 }
 
 func (w *walk) visit(key string, page *blob.Page) error {
@@ -119,7 +142,7 @@ func (w *walk) enter(folder string) error {
 	return err
 }
 
-// eachEntry takes a missing directory for an empty one, like a prefix without objects.
+// eachEntry takes a missing directory for an empty one. List tells the two apart for its root.
 func (s *store) eachEntry(path string, fn func(fs.DirEntry)) error {
 	dir, err := s.rules.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if isMissing(err) {
