@@ -168,7 +168,7 @@ func TestAnEncryptedPartKeepsItsPromiseAcrossARotation(t *testing.T) {
 	stage(t, w, record)
 	promise := seal(t, w, 0, 1)
 
-	spools, _ := filepath.Glob(filepath.Join(cfg.Path, ".spool-*"))
+	spools, _ := filepath.Glob(filepath.Join(cfg.Path, ".spool-*", "*"))
 	if len(spools) != 1 || strings.Contains(contentOf(t, spools[0]), "secret") || strings.Contains(promise.Digest, "crc") {
 		t.Errorf("the spools %v or the digest %s show the content", spools, promise.Digest)
 	}

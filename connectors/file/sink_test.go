@@ -253,7 +253,7 @@ func TestLeftoverSpoolsOfEarlierEpochsAreRemoved(t *testing.T) {
 	other.Partition.PartSource = "file-b.csv-0123456789abcdef"
 	stage(t, writer(t, dir, "raw", other), "x")
 	stage(t, writer(t, dir, "raw", ordersClaim(4)), "y")
-	left, err := filepath.Glob(filepath.Join(dir, parts.SpoolStem+"*"))
+	left, err := filepath.Glob(filepath.Join(dir, parts.SpoolStem+"*", "*"))
 	must(t, err)
 	if len(left) != 2 || strings.Contains(strings.Join(left, " "), "a.csv-0123456789abcdef-0000000000-00000000000000000003") {
 		t.Fatalf("left: %q", left)

@@ -17,9 +17,10 @@ import (
 // bucket is a prefix in an object store. An object appears with its whole content or not at all, so
 // unfinished parts are on the disk of the node.
 type bucket struct {
-	store  blob.Store
-	root   string // comes before a key in its URL
-	prefix string // ends with a slash, or is empty
+	store   blob.Store
+	root    string // comes before a key in its URL
+	prefix  string // ends with a slash, or is empty
+	isLocal bool
 }
 
 // maxManifestBytes bounds a manifest, which lists ranges of parts.
@@ -36,7 +37,7 @@ func openBucket(ctx context.Context, c *Config, rules *access.Rules) (*bucket, e
 		return nil, err
 	}
 
-	return &bucket{store: store, root: at.Root, prefix: at.Folder()}, nil
+	return &bucket{store: store, root: at.Root, prefix: at.Folder(), isLocal: at.IsLocal}, nil
 }
 
 func (b *bucket) String() string { return b.store.String() }
@@ -126,6 +127,16 @@ func (b *bucket) Replace(ctx context.Context, name string, content []byte) error
 
 // Remove has nothing to do: the bucket has no unfinished parts.
 func (*bucket) Remove(string) error { return nil }
+
+// Delete removes an entry of the index, or a receipt.
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, blob.CallTimeout)
+	defer cancel()
+	return b.store.Delete(ctx, b.prefix+name)
+}
+
+// IsLocal tells package parts whether finding a prefix means reading a whole directory.
+func (b *bucket) IsLocal() bool { return b.isLocal }
 
 // NewSpool returns a file without a name, so that a killed process leaves nothing on the disk.
 func (*bucket) NewSpool(string) (*os.File, error) {

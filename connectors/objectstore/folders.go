@@ -16,6 +16,10 @@ func (c *Config) checkFolders(side route.Side) []error {
 		errs = append(errs, errors.New("folders: replaces the folders of date_partition (remove date_partition and date_partition_style)"))
 	}
 
+	if err := folders.CheckReceipts(c.FolderConfig, c.NameBy != "write_time", c.isTyped()); err != nil && side == route.Output {
+		errs = append(errs, err)
+	}
+
 	return errs
 }
 

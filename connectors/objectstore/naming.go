@@ -78,6 +78,10 @@ func (c *Config) namingRemarks() []string {
 		return []string{"max_open_parts has no effect: each batch becomes one object for each of its folders"}
 	}
 
+	if c.DeleteReceipts && c.naming.obstacle != "" {
+		return []string{"delete_receipts has no effect: each batch becomes an object, without a receipt"}
+	}
+
 	if c.NameBy != nameByPosition || c.naming.hasDateKey || c.DateStyle != "hive" {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,6 +27,8 @@ type sink struct {
 	options parts.Options
 	config  *Config
 	bucket  connectors.Shared[*partBucket]
+	// hasReadFolder is set once a local folder has passed Check, which reads all its names.
+	hasReadFolder atomic.Bool
 }
 
 func (s *sink) openBucket(ctx context.Context) (*partBucket, error) {
@@ -56,6 +59,7 @@ func (s *sink) Check(ctx context.Context) error {
 		return bucket.Classify(fmt.Errorf("route %s: object_store: list %s: %w", s.spec.Name, bucket, err))
 	}
 
+	s.hasReadFolder.Store(bucket.isLocal)
 	return nil
 }
 
@@ -64,6 +68,10 @@ func (s *sink) Close() error { return s.bucket.Close() }
 
 // Prepare implements connectors.Sink.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
+	if s.hasReadFolder.Load() {
+		return connectors.OpenFunc(s.openWriter), nil
+	}
+
 	return connectors.OpenFunc(s.openWriter), s.Check(ctx)
 }
 

@@ -27,6 +27,7 @@ func runStoreSuite(t *testing.T, store testStore, more ...storeTests) {
 		"pinned ranges": testPinnedRanges,
 		"one winner":    testOneWriterWins,
 		"stale owner":   testStaleOwner,
+		"start":         testCostOfAStart,
 		"large upload":  testLargeUpload,
 	}
 	for _, tests := range append(more, common) {

@@ -25,6 +25,18 @@
 //   - Without conditional writes, no name can be blocked. Each run then has names of its own, and an old owner
 //     may repeat a part.
 //
+// # The index
+//
+// A start must know the parts that end at or after its position. To find them without listing all, each
+// partition has entries under _mqb-manifests/index/ (index.go). The newest one says: all parts end before
+// this record, except those whose names begin with this stem. A run adds an entry before it creates any other name.
+//
+// In a bucket, a stem is shared by up to 1,000 parts of one day, and a start lists it. A directory can't list
+// by prefix, so each part gets an entry, which replaces the previous one.
+//
+// A start lists all parts of its partition if the entry is that of another lineage or layout, or is ahead of the
+// position. So it does if there is no entry, unless the partition is new (index_census.go).
+//
 // # Sources that change
 //
 // A range of a table may have other rows when it is read again, and waiting for deleted rows would take
@@ -52,4 +64,7 @@
 // The name of a part ends with a hash of its folder, the set's messages and their division. So all runs that
 // create a name write the same records. The schema is committed with the position, and the division depends
 // only on it and on the records.
+//
+// Receipts stay, since a replay compares them. With delete_receipts, a run deletes those that no other run
+// can create again (receipt_deletion.go).
 package parts

@@ -86,7 +86,7 @@ func (w *writer) newName(r connectors.Range) string {
 
 // nameIn returns a name for a range that no earlier part has taken.
 func (w *inventory) nameIn(folder string, r connectors.Range, extension string) string {
-	if _, isTaken := w.earlier.names[r]; isTaken || w.options.Unconditional {
+	if _, isTaken := w.earlier.names[r]; isTaken || w.options.Unconditional || w.deletesReceipts() {
 		extension = "r" + w.id + "." + extension
 	}
 
@@ -94,7 +94,7 @@ func (w *inventory) nameIn(folder string, r connectors.Range, extension string) 
 		extension = guestMark + extension
 	}
 
-	name := folder + partName(partStem+w.key+"-", r.First, r.Last, extension)
+	name := folder + partName(w.nameStem(), r.First, r.Last, extension)
 	if w.earlier.hasDiffered {
 		w.warnOfDifference(name)
 	}

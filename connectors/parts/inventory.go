@@ -3,16 +3,14 @@ package parts
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,6 +24,7 @@ type inventory struct {
 	covered []connectors.Range
 	labels  LabelPlace // the same place
 	id      string     // of the promises of this run
+	index   *partIndex // may be nil
 	// isChanging is route.SourceCapabilities.Changing.
 	isChanging bool
 	// isGuest means that new names have the guestMark.
@@ -80,6 +79,11 @@ func takeInventory(ctx context.Context, claim connectors.Claim, at Place, option
 		return nil, err
 	}
 
+	w.index = newIndex(w)
+	if err := w.removeLeftovers(ctx); err != nil {
+		return nil, w.wrapError("list", err)
+	}
+
 	if err := w.checkParts(ctx); err != nil {
 		return nil, err
 	}
@@ -89,7 +93,7 @@ func takeInventory(ctx context.Context, claim connectors.Claim, at Place, option
 
 // checkParts compares the parts with the position. If a part ends after the position and no intent
 // announces it, the record went back (invariant 10). Blocked names and the parts of others are
-// only noted. checkParts also removes spools that earlier epochs of this partition left.
+// only noted.
 func (w *inventory) checkParts(ctx context.Context) error {
 	stored := w.claim.Record.Position
 	position, isNumber := stored.Number()
@@ -101,6 +105,7 @@ func (w *inventory) checkParts(ctx context.Context) error {
 	announced := map[string]bool{}
 	for _, in := range w.claim.Record.Intents {
 		announced[in.Name] = true
+		w.index.include(connectors.Range{First: in.First, Last: in.Last})
 		if w.comparesParts() {
 			w.noteEarlier(in.Name, connectors.Range{First: in.First, Last: in.Last}, false)
 		}
@@ -108,21 +113,17 @@ func (w *inventory) checkParts(ctx context.Context) error {
 
 	// Report the last of them, because nothing follows it.
 	beyond, last := "", int64(-1)
-	err := w.labels.EachPart(ctx, partStem+w.key+"-", func(name string, size int64) error {
-		if epoch, ok := spoolEpoch(name, w.key); ok {
-			// Removing a spool also stops a zombie. One test needs a zombie that does damage,
-			// so it disables this.
-			if epoch < w.claim.Epoch && !hook.Disabled("spools") {
-				if err := w.place.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("remove a leftover: %w", err)
-				}
-			}
-
-			return nil
+	err := w.eachCandidate(ctx, position, func(name string, size int64) error {
+		if strings.HasPrefix(name, SpoolStem) {
+			return w.removeIfLeftover(name)
 		}
 
 		key, r, ok := parsePart(path.Base(name))
-		if !ok || key != w.key || r.Last < position || announced[name] || !w.options.Shared && isGuestPart(name) {
+		if !ok || key != w.key || !w.options.Shared && isGuestPart(name) {
+			return nil
+		}
+
+		if w.index.include(r); r.Last < position || announced[name] {
 			return nil
 		}
 
@@ -143,6 +144,10 @@ func (w *inventory) checkParts(ctx context.Context) error {
 	}
 
 	if beyond == "" {
+		if err := w.index.begin(ctx, position); err != nil {
+			return w.wrapError("start", err)
+		}
+
 		return nil
 	}
 
@@ -153,6 +158,18 @@ func (w *inventory) checkParts(ctx context.Context) error {
 		Hint: fmt.Sprintf("set the position of this partition to record %d if the parts are right, or move the parts from record %d on away", last+1, position),
 	}
 }
+
+// eachCandidate calls fn for at least the parts of the partition that end at or after the position.
+func (w *inventory) eachCandidate(ctx context.Context, position int64, fn func(name string, size int64) error) error {
+	if isComplete, err := w.index.eachRecent(ctx, position, fn); err != nil || isComplete {
+		return err
+	}
+
+	return w.labels.EachPart(ctx, w.nameStem(), fn)
+}
+
+// nameStem begins the names of the partition's parts, after their folder.
+func (w *inventory) nameStem() string { return partStem + w.key + "-" }
 
 func (w *inventory) isCovered(r connectors.Range) bool {
 	return slices.ContainsFunc(w.covered, func(c connectors.Range) bool { return c.First <= r.First && r.Last <= c.Last })

@@ -94,7 +94,7 @@ func Capabilities(locality route.Locality) route.SinkCapabilities {
 }
 
 // Open returns the writer of a run. It creates the manifest, and makes sure that the checkpoint
-// record knows all parts, which takes one listing of the place.
+// record knows all parts. In a place without an index, that takes a listing.
 func Open(ctx context.Context, claim connectors.Claim, at Place, options Options) (connectors.PartWriter, error) {
 	known, err := takeInventory(ctx, claim, at, options)
 	if err != nil {

@@ -98,6 +98,10 @@ func (w *inventory) Revoke(ctx context.Context, in checkpoint.Intent) (bool, err
 		return false, err
 	}
 
+	if err := w.index.announce(ctx, in.Name); err != nil {
+		return false, w.wrapError("block part "+in.Name, err)
+	}
+
 	hook.At("part.before-block")
 	if err := w.place.Create(ctx, in.Name, w.emptyPart(in.Name)); err != nil {
 		return false, w.wrapError("block part "+in.Name, err)

@@ -45,6 +45,7 @@ func (w *setWriter) Publish(ctx context.Context, in checkpoint.Intent) error {
 
 	w.sealed.CompareAndDelete(in.Name, set)
 	removeFile(set.scratch.file)
+	w.deletePreviousReceipt(ctx, in)
 	return nil
 }
 
@@ -61,6 +62,10 @@ func (w *setWriter) publishSet(ctx context.Context, in checkpoint.Intent, set *p
 	own, source := set.receipt, set.packedParts(packer)
 	if w.options.Unconditional {
 		return w.createParts(ctx, own.Parts, source, w.createFile) // a receipt that can be replaced decides nothing
+	}
+
+	if err := w.index.announce(ctx, in.Name); err != nil {
+		return err
 	}
 
 	spool, err := w.newSpool()
@@ -157,7 +162,7 @@ func writeReceipt(file *os.File, own *receipt, source partSource) error {
 }
 
 // unpack creates the parts from their copies, and then removes those from the receipt. The receipt itself
-// must stay, or a former owner could create one with other parts.
+// must stay for now, or a former owner could create one with other parts.
 func (w *setWriter) unpack(ctx context.Context, name string, stored *receipt, copies io.Reader, create partCreator) error {
 	nextCopy := func(to io.Writer, _ int) error {
 		var size int64

@@ -41,6 +41,10 @@ type setWriter struct {
 	twin              *receipt
 	hasWarned, closed bool
 
+	// Only the publishing goroutine uses these. published is the previous set, if this run promised it.
+	published           *checkpoint.Intent
+	hasWarnedOfDeletion bool
+
 	sealed sync.Map // *partSet by the name of its receipt
 }
 
@@ -151,7 +155,7 @@ func (w *setWriter) openSet() (err error) {
 }
 
 func (w *setWriter) newSpool() (*os.File, error) {
-	return w.place.NewSpool(spoolName(w.key, w.claim.Epoch, w.claim.Run, int(w.spools.Add(1))))
+	return w.createSpool(int(w.spools.Add(1)))
 }
 
 // OpenPart implements connectors.PartWriter. The bytes are those of the payloads.
@@ -255,7 +259,7 @@ func (w *setWriter) newReceipt(set *partSet, name string, span connectors.Range)
 	today := time.Now().UTC().Format(w.options.DateLayout)
 	for _, part := range set.parts {
 		mark := setMark(made.Digest, part.folder, part.round)
-		made.Parts = append(made.Parts, today+part.folder+partName(partStem+w.key+"-", span.First, span.Last, mark+extension))
+		made.Parts = append(made.Parts, today+part.folder+partName(w.nameStem(), span.First, span.Last, mark+extension))
 	}
 
 	return made

@@ -119,7 +119,7 @@ func (w *writer) currentSpool() (*spool, error) {
 	}
 
 	w.spools++
-	f, err := w.place.NewSpool(spoolName(w.key, w.claim.Epoch, w.claim.Run, w.spools))
+	f, err := w.createSpool(w.spools)
 	if err != nil {
 		return nil, w.wrapError("create spool", err)
 	}
@@ -279,6 +279,10 @@ func (w *writer) Publish(ctx context.Context, in checkpoint.Intent) error {
 		return err
 	}
 
+	if err := w.index.announce(ctx, in.Name); err != nil {
+		return w.wrapError("publish part "+in.Name, err)
+	}
+
 	// Check the gate before the step that cannot be undone (invariant 1). A late part would
 	// change nothing, but it is better avoided.
 	if err := w.claim.Gate(); err != nil {
@@ -371,11 +375,4 @@ func (w *writer) dropSpool(name string, sp *spool) {
 
 	w.mu.Unlock()
 	removeFile(sp.file)
-}
-
-// removeFile removes a spool. If that fails, the next owner removes it, along with all other spools
-// of earlier epochs.
-func removeFile(spool *os.File) {
-	_ = os.Remove(spool.Name())
-	_ = spool.Close()
 }

@@ -18,11 +18,12 @@ import (
 // DefaultMaxOpen is the default of max_open_parts.
 const DefaultMaxOpen = 10_000
 
-// Config has the keys that outputs with folders share.
+// Config has the keys that outputs with folders, or with other sets of parts, share.
 type Config struct {
 	Folders        []string `yaml:"folders" doc:"Outputs: put each record into [folders](../../../guides/object-stores.md#sort-records-into-folders) that are named after its fields. [day(created_at), country] gives day=2026-12-25/country=DE/."`
 	FolderTimezone string   `yaml:"folder_timezone" doc:"Outputs with folders: the time zone of their days and hours, such as Europe/Berlin. The default is UTC. A time without a zone stays as it is written."`
 	MaxOpenParts   int      `yaml:"max_open_parts" min:"1" max:"100000" doc:"Outputs with folders: how many parts a partition keeps open. A record for one more folder ends them all. The default is 10000."`
+	DeleteReceipts bool     `yaml:"delete_receipts" doc:"Outputs of parts with folders, parquet or avro: delete each [receipt](../../object-stores.md#bookkeeping) when the next one is written. A reset or a restore may then repeat records, also with existing_parts: skip."`
 }
 
 // Layout is a compiled Config. It never changes.
@@ -60,8 +61,21 @@ func Check(c Config, side route.Side) []error {
 		return []error{errors.New("folders: is for outputs")}
 	}
 
+	if side == route.Input && c.DeleteReceipts {
+		return []error{errors.New("delete_receipts: is for outputs")}
+	}
+
 	if _, err := Compile(c); err != nil {
 		return []error{err}
+	}
+
+	return nil
+}
+
+// CheckReceipts refuses delete_receipts in an output that has none.
+func CheckReceipts(c Config, writesParts, isTyped bool) error {
+	if c.DeleteReceipts && (!writesParts || !isTyped && len(c.Folders) == 0) {
+		return errors.New("delete_receipts: has no effect, since only parts with folders, parquet or avro have receipts (remove it)")
 	}
 
 	return nil

@@ -23,6 +23,9 @@ import (
 // MaxManifestBytes bounds a manifest, which lists ranges of parts.
 const MaxManifestBytes = 64 << 20
 
+// maxSpoolTries exceeds the number of spools that a run can remove in the meantime.
+const maxSpoolTries = 32
+
 // Directory is a parts.Place on a disk.
 type Directory struct {
 	Path  string
@@ -72,6 +75,10 @@ func (d *Directory) Create(_ context.Context, name string, content []byte) error
 		return err
 	}
 
+	if len(content) == 0 {
+		return d.createEmpty(name)
+	}
+
 	temporary, err := durable.WriteTemp(d.Path, parts.SpoolStem+"manifest-", content, d.Mode)
 	if err != nil {
 		return err
@@ -79,6 +86,20 @@ func (d *Directory) Create(_ context.Context, name string, content []byte) error
 	defer os.Remove(temporary)
 
 	if err := durable.CreateAs(temporary, filepath.Join(d.Path, name)); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+
+	return d.syncName(name)
+}
+
+// createEmpty needs no temporary file, which a crash would leave behind.
+func (d *Directory) createEmpty(name string) error {
+	file, err := d.rules.CreateFile(filepath.Join(d.Path, name), os.O_WRONLY|os.O_EXCL, d.Mode)
+	if err == nil {
+		err = errors.Join(file.Sync(), file.Close())
+	}
+
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
@@ -109,9 +130,36 @@ func ReplaceManifest(path string, content []byte, mode fs.FileMode) error {
 
 func (d *Directory) Remove(name string) error { return os.Remove(filepath.Join(d.Path, name)) }
 
-// NewSpool creates a hidden file, which readers of the directory ignore.
-func (d *Directory) NewSpool(name string) (*os.File, error) {
-	return d.rules.CreateFile(filepath.Join(d.Path, name), os.O_RDWR|os.O_EXCL, d.Mode)
+// Delete is Remove for an entry of the index, or a receipt.
+func (d *Directory) Delete(_ context.Context, name string) error {
+	if err := d.rules.CheckFile(filepath.Join(d.Path, name)); err != nil {
+		return err
+	}
+
+	return d.Remove(name)
+}
+
+// IsLocal tells package parts that finding a prefix means reading the whole directory.
+func (*Directory) IsLocal() bool { return true }
+
+// NewSpool creates a hidden file, which readers of the directory ignore. Its folder is removed together with
+// the last spool, which may happen between the two steps.
+func (d *Directory) NewSpool(name string) (spool *os.File, err error) {
+	for range maxSpoolTries {
+		if _, err := os.Stat(d.Path); err != nil {
+			return nil, err // a new directory would have no manifest
+		}
+
+		if err = d.createFolders(name); err == nil {
+			spool, err = d.rules.CreateFile(filepath.Join(d.Path, name), os.O_RDWR|os.O_EXCL, d.Mode)
+		}
+
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
+			break
+		}
+	}
+
+	return spool, err
 }
 
 func (*Directory) Complete(spool *os.File) error { return spool.Sync() }
