@@ -14,7 +14,6 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
@@ -133,7 +132,7 @@ func TestAStartReadsNoMoreNamesInAnOldDirectory(t *testing.T) {
 				t.Errorf("%s: left over: %q", name, left)
 			}
 
-			if entries := l.glob("_mqb-manifests/index/*/*"); len(entries) != 2 {
+			if entries := l.glob("_mqb-manifests/index/*/*.entry"); len(entries) != 2 {
 				t.Errorf("%s: two partitions have the entries %q", name, entries)
 			}
 
@@ -162,7 +161,7 @@ func TestPartsWithoutAnIndexAreFound(t *testing.T) {
 		l.expectRegressed("old", 1, 0)
 
 		// An older release has written this partition after the census.
-		for _, entry := range l.glob("_mqb-manifests/index/*/*") {
+		for _, entry := range l.glob("_mqb-manifests/index/*/*.entry") {
 			must(t, os.Remove(entry))
 		}
 
@@ -176,6 +175,30 @@ func TestPartsWithoutAnIndexAreFound(t *testing.T) {
 		}
 
 		l.expectRegressed("old", 4, 2)
+	}
+}
+
+// Hazard: a program that reads the whole place takes the index for records, or half a census hides old parts.
+func TestTheCensusHasOnlyEmptyFilesAndCountsOnlyWhole(t *testing.T) {
+	t.Parallel()
+	l := newLake(t, parts.FolderConfig{})
+	const inputs = 25
+	for i := range inputs {
+		l.publish(l.open(fmt.Sprint("old", i), 1, 0), 0, 1)
+	}
+
+	must(t, os.RemoveAll(filepath.Join(l.Path, "_mqb-manifests/index")))
+	l.open("later", 1, 0)
+	census := l.glob("_mqb-manifests/index/*census/*")
+	for _, name := range census {
+		if info, err := os.Stat(name); err != nil || info.Size() > 0 || len(census) != 2 {
+			t.Fatalf("the census has the files %q, and not all are empty: %v", census, err)
+		}
+	}
+
+	must(t, os.Remove(census[0]))
+	for i := range inputs {
+		l.expectRegressed(fmt.Sprint("old", i), 1, 0)
 	}
 }
 
@@ -220,7 +243,7 @@ func TestReceiptsStayByDefault(t *testing.T) {
 	}
 
 	deleting := parts.FolderConfig{DeleteReceipts: true}
-	_, err := filesink.New(&Config{Path: l.Path, Format: "raw", NameBy: "source_position", FolderConfig: deleting}, connectors.Site{Spec: new(route.Spec)})
+	err := (&Config{Path: l.Path, Format: "raw", NameBy: "source_position", FolderConfig: deleting}).Validate(route.Output)
 	if !strings.Contains(fmt.Sprint(err), "has no effect") || len(folders.Check(deleting, route.Input)) == 0 {
 		t.Errorf("delete_receipts is accepted without receipts: %v", err)
 	}

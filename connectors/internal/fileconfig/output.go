@@ -53,6 +53,10 @@ func (c *Config) checkFolders(side route.Side) []error {
 		errs = append(errs, errors.New("folders: needs parts (name a directory as the path, and leave out name_by)"))
 	}
 
+	if err := folders.CheckReceipts(c.FolderConfig, c.NameBy == "source_position" && !disk.IsStream(c.Path), c.IsTyped()); err != nil && side == route.Output {
+		errs = append(errs, err)
+	}
+
 	return errs
 }
 

@@ -22,7 +22,6 @@ import (
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/folders"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -50,10 +49,6 @@ func New(config any, site connectors.Site) (connectors.Sink, error) {
 	c, err := cfg.CompressionOf(cfg.Path)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("file sink: compression: %w", err), "")
-	}
-
-	if err := folders.CheckReceipts(cfg.FolderConfig, cfg.NameBy == "source_position" && !disk.IsStream(cfg.Path), cfg.IsTyped()); err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("file sink: %w", err), "")
 	}
 
 	keys, err := cfg.Encryption.Keys()
