@@ -388,7 +388,9 @@ func (h *dropHistory) judge() {
 		}
 	}
 
-	if len(left) > 0 && !h.endsInGap {
+	keepsEmpty := h.cfg.MoveTo == "" && !h.cfg.CompleteFiles && h.cfg.UnchangedFor == 0
+	isEmptyLeft := len(left) == 1 && len(h.last().values) == 0 && left[h.last().content] == 1
+	if len(left) > 0 && !h.endsInGap && (!keepsEmpty || !isEmptyLeft) {
 		h.Errorf("files were forgotten: %v", left)
 	}
 

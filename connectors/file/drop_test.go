@@ -104,34 +104,33 @@ func TestFileThatIsMovedBackIsLoadedOrAGap(t *testing.T) {
 	d.wantFiles(1)
 }
 
-func TestFileWithoutRecordsIsDeletedAfterAWhile(t *testing.T) {
+func TestFileWithoutRecordsIsDeletedOnlyIfItIsKnownToBeComplete(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"txt", "csv", "csv.gz", "avro"} {
-		d := newDropFolder(t, kind, deleting)
-		for _, value := range []string{"a", "b"} {
-			d.send()
-			r := d.claim()
-			if !r.follow().IsBusy {
-				t.Errorf("%s: the partition may sleep", kind)
+		for left, cfg := range []Config{{Delete: true, CompleteFiles: true}, deleting} {
+			d := newDropFolder(t, kind, cfg)
+			for _, value := range []string{"a", "b"} {
+				d.send()
+				r := d.claim()
+				r.follow()
+				if d.now = d.now.Add(time.Minute); r.follow().IsBusy {
+					t.Errorf("%s: the partition can't sleep", kind)
+				}
+
+				d.wantFiles(left)
+				d.send(value)
+				d.claim().follow()
 			}
 
-			d.wantFiles(1)
-			d.now = d.now.Add(time.Minute)
-			r.follow()
-			d.wantFiles(0)
-
-			d.send(value)
-			d.claim().follow()
+			d.wantLoaded("a", "b")
 		}
-
-		d.wantLoaded("a", "b")
 	}
 }
 
 // A preview and a seek read, but never settle.
 func TestNothingIsDeletedWithoutASettlement(t *testing.T) {
 	t.Parallel()
-	d := newDropFolder(t, "csv", deleting)
+	d := newDropFolder(t, "csv", Config{Delete: true, CompleteFiles: true})
 	d.spec.ExitOnEmpty = true
 	d.send()
 

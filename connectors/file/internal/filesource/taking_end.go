@@ -120,7 +120,13 @@ func (r *takingReader) takeFile() error {
 		return nil
 	}
 
-	if !r.isComplete(f.hasGrown || !f.isNamed || r.at.Record == 0) {
+	config, isEmpty := r.source.Config, !f.isNamed || r.at.Record == 0
+	if isEmpty && f.path == r.name && config.MoveTo == "" && !config.CompleteFiles && config.UnchangedFor == 0 {
+		r.state = idle.State{} // nothing says that its records won't follow
+		return nil
+	}
+
+	if !r.isComplete(f.hasGrown || isEmpty) {
 		return nil
 	}
 
