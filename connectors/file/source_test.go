@@ -85,6 +85,10 @@ func (r *rig) open(at message.Position) (*records.Reader, error) {
 	}
 
 	r.Cleanup(func() { rd.Close() })
+	if l, ok := rd.(*filesource.RotatedLog); ok && l.Current() == nil {
+		return nil, errors.New("the file was deleted")
+	}
+
 	if _, ok := rd.(filesource.DeletedFile); ok {
 		return nil, errors.New("the file was deleted")
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -94,6 +95,25 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 	}
 
 	return out, nil
+}
+
+// withoutRotated removes files such as app.log.1 if their log is on the list, because they are read as part of
+// it. Between two steps of a rotation the log may be missing. They then become partitions that read nothing.
+func (s *Source) withoutRotated(names []string) []string {
+	if fileconfig.TakesFiles(s.Config) {
+		return names
+	}
+
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		log := logName(name)
+		if log == "" {
+			return false
+		}
+
+		_, isListed := slices.BinarySearch(names, log)
+		return isListed
+	})
 }
 
 // listedFS decides which errors fail a listing. The walk skips a path that doesn't exist, and stops

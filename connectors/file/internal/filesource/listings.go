@@ -13,14 +13,16 @@ const (
 	maxListingRest = time.Second
 )
 
+const maxQueues = 1024
+
 // listings find the rotated files of logs. That takes a listing of the whole directory. If each of its
 // files listed it, the cost would grow with the square of their number, so callers share listings.
 //
-// A caller only gets a listing that began after its call, so it never misses a rotation. The zero
-// value is ready.
+// A caller only gets a listing that began after its call, so it never misses a rotation.
 type listings struct {
 	// readNames replaces readDirectory in tests.
 	readNames func(dir string) ([]string, error)
+	maxRest   time.Duration
 
 	mu          sync.Mutex
 	directories map[string]*listingQueue
@@ -36,19 +38,20 @@ type listingQueue struct {
 
 type listing struct {
 	done    chan struct{}
-	rotated map[string][]string // names of files, by the name of their log
+	names   []string
+	rotated map[string][]rotatedName // by the name of their log
 	err     error
 }
 
-// findRotated returns the names of the files in dir that rotation has made from the log.
-func (r *listings) findRotated(dir, log string) ([]string, error) {
+// listDirectory returns a listing of dir, which is empty if dir doesn't exist. Callers must not change it.
+func (r *listings) listDirectory(dir string) (*listing, error) {
 	queue, shared, isFirst := r.join(dir)
 	if isFirst {
 		r.list(dir, queue, shared)
 	}
 
 	<-shared.done
-	return shared.rotated[log], shared.err
+	return shared, shared.err
 }
 
 // join returns the next listing of dir. Its first caller must run it.
@@ -87,16 +90,28 @@ func (r *listings) list(dir string, queue *listingQueue, result *listing) {
 		readNames = readDirectory
 	}
 
-	var names []string
-	names, result.err = readNames(dir)
-	result.rotated = map[string][]string{}
-	for _, name := range names {
-		if log := logName(name); log != "" {
-			result.rotated[log] = append(result.rotated[log], name)
+	if result.names, result.err = readNames(dir); isMissing(result.err) {
+		result.err = nil
+	}
+
+	result.rotated = map[string][]rotatedName{}
+	for _, file := range result.names {
+		for _, name := range parseRotated(file) {
+			result.rotated[name.log()] = append(result.rotated[name.log()], name)
 		}
 	}
 
-	queue.restUntil = time.Now().Add(min(listingRest*time.Since(began), maxListingRest))
+	queue.restUntil = time.Now().Add(min(listingRest*time.Since(began), r.maxRest))
+	r.forgetOthers(dir, queue)
+}
+
+// forgetOthers limits the queues, since a pattern may meet a new directory each hour. Those that are in use finish their listings.
+func (r *listings) forgetOthers(dir string, queue *listingQueue) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.directories) > maxQueues {
+		r.directories = map[string]*listingQueue{dir: queue}
+	}
 }
 
 // readDirectory is cheaper than os.ReadDir, which sorts.

@@ -22,14 +22,14 @@ func TestFilesShareAListingThatBeginsAfterTheirCall(t *testing.T) {
 		}}
 
 		var callers sync.WaitGroup
-		callers.Go(func() { _, _ = shared.findRotated("logs", "app.log") })
+		callers.Go(func() { _, _ = shared.listDirectory("logs") })
 		synctest.Wait()
 
 		// The log is rotated while the first listing is under way.
 		for range 1000 {
 			callers.Go(func() {
-				if names, err := shared.findRotated("logs", "app.log"); err != nil || !slices.Equal(names, []string{"app.log.1"}) {
-					t.Errorf("found %q, %v", names, err)
+				if listed, err := shared.listDirectory("logs"); err != nil || !slices.Equal(listed.rotated["app.log"], parseRotated("app.log.1")) {
+					t.Errorf("found %q, %v", listed.names, err)
 				}
 			})
 		}

@@ -2,91 +2,125 @@ package filesource
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/codec"
 )
 
-// logFile is a listed file of a log: the live one, or one that was rotated.
+// logFile is a listed file that may belong to a log: the live one, or one with a rotated name.
 type logFile struct {
-	rules  *access.Rules
+	source *Source
 	path   string
 	info   fs.FileInfo
-	isLive bool
+	name   rotatedName      // zero for the live file
+	id     records.Identity // only of the live file, which may be emptied after the listing
 }
 
-// errMoved means that the file is not at its path any more. The caller lists the files again.
+// errMoved means that a file is not at its path any more. The caller lists the files again.
 var errMoved = errors.New("the log is being rotated")
 
-// rotatedSuffix is what rotation adds to a name, such as .1, -20261217 or .2026-12-17.gz.
-var rotatedSuffix = regexp.MustCompile(`[-._]\d[-._:\d]*(\.gz|\.zst|\.lz4)?$`)
+const maxLinks = 40
 
-// rotatedEndings has the characters with which a rotatedSuffix can end.
-const rotatedEndings = "0123456789-._:zt"
+func (l *logFile) isLive() bool { return l.name.file == "" }
 
-// logName returns the name that a rotated file had while it was live, or "" if the name doesn't
-// come from a rotation.
-func logName(name string) string {
-	// A listing may have thousands of other names, and the expression is slow.
-	if name == "" || !strings.ContainsRune(rotatedEndings, rune(name[len(name)-1])) {
-		return ""
-	}
+func (l *logFile) modified() int64 { return l.info.ModTime().UnixNano() }
 
-	if at := rotatedSuffix.FindStringIndex(name); at != nil {
-		return name[:at[0]]
-	}
-
-	return ""
+func isMissing(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-// logFiles lists the files of the log at path live, oldest first.
-func (s *Source) logFiles(live string) ([]logFile, error) {
-	dir, base := filepath.Dir(live), filepath.Base(live)
-	rotated, err := s.listings.findRotated(dir, base)
-	if err != nil {
-		return nil, disk.ClassifyError(err)
-	}
-
-	var files []logFile
-	for _, name := range slices.Concat([]string{base}, rotated) {
-		path := filepath.Join(dir, name)
-		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
-			files = append(files, logFile{rules: s.Spec.Access, path: path, info: info, isLive: name == base})
+// listLog lists the live file at a path, which is nil if there is none, and the files that may be its rotated ones.
+func (s *Source) listLog(path string) (live *logFile, rotated []logFile, err error) {
+	f, err := disk.OpenRegular(s.Spec.Access, path)
+	if err == nil {
+		defer f.Close()
+		live = &logFile{source: s, path: path}
+		if live.id, err = records.ReadIdentity(f, s.Shared, records.HeadBytes); err == nil {
+			live.info, err = f.Stat()
 		}
 	}
 
-	slices.SortFunc(files, func(a, b logFile) int {
-		switch {
-		case a.isLive:
-			return 1
-		case b.isLive:
-			return -1
+	if err != nil && !isMissing(err) {
+		return nil, nil, err
+	}
+
+	first, err := s.listRotated(path)
+	if err != nil || len(first) == 0 {
+		return live, nil, err
+	}
+
+	// A listing during a rotation may miss a file, so it counts only if the next one is the same.
+	rotated, err = s.listRotated(path)
+	if err == nil && !slices.EqualFunc(first, rotated, func(a, b logFile) bool { return a.path == b.path && os.SameFile(a.info, b.info) }) {
+		err = errMoved
+	}
+
+	return live, rotated, err
+}
+
+// listRotated looks beside the path, and beside the file that it links to. The kubelet rotates only the latter.
+func (s *Source) listRotated(path string) (files []logFile, _ error) {
+	for _, log := range slices.Compact([]string{path, followLinks(path)}) {
+		listed, err := s.listings.listDirectory(filepath.Dir(log))
+		if err != nil {
+			return nil, disk.ClassifyError(err)
 		}
 
-		// File systems round times to a few milliseconds, so two files may have the same. Then
-		// app.log.10 is older than app.log.9.
-		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(len(b.path), len(a.path)), cmp.Compare(b.path, a.path))
-	})
+		besidePath := files
+		for _, name := range listed.rotated[filepath.Base(log)] {
+			file := logFile{source: s, path: filepath.Join(filepath.Dir(log), name.file), name: name}
+			if file.info, err = os.Stat(file.path); err != nil {
+				if _, err := os.Lstat(file.path); isMissing(err) {
+					return nil, errMoved
+				}
+
+				if name.shape != "" || isMissing(err) {
+					continue // a broken link
+				}
+
+				return nil, disk.ClassifyError(err)
+			}
+
+			if file.info.Mode().IsRegular() && !slices.ContainsFunc(besidePath, func(other logFile) bool { return os.SameFile(other.info, file.info) }) {
+				files = append(files, file)
+			}
+		}
+	}
+
 	return files, nil
 }
 
-// openListed opens the file, if it is still the one that was listed.
-func (l *logFile) openListed() (*os.File, error) {
-	f, err := disk.OpenRegular(l.rules, l.path)
-	if errors.Is(err, fs.ErrNotExist) {
+// followLinks returns the path that a link leads to, also while there is no file.
+func followLinks(path string) string {
+	for range maxLinks {
+		target, err := os.Readlink(path)
+		if err != nil {
+			break
+		}
+
+		if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil && !filepath.IsAbs(target) {
+			target = filepath.Join(dir, target)
+		}
+
+		path = target
+	}
+
+	return path
+}
+
+// open opens the file, if it is still the one that was listed.
+func (l *logFile) open() (*os.File, error) {
+	f, err := disk.OpenRegular(l.source.Spec.Access, l.path)
+	if isMissing(err) {
 		return nil, errMoved
 	}
 
@@ -94,78 +128,67 @@ func (l *logFile) openListed() (*os.File, error) {
 		return nil, err
 	}
 
-	if info, err := f.Stat(); err != nil || !os.SameFile(info, l.info) {
+	info, err := f.Stat()
+	if err == nil && (!os.SameFile(info, l.info) || l.isLive() && !l.source.isSame(f, l.id)) {
+		err = errMoved
+	}
+
+	if err != nil {
 		f.Close()
-		return nil, errMoved
+		return nil, err
 	}
 
 	return f, nil
 }
 
-// beginsWith reports whether the file begins with the content of f. It compares only the first and
-// the last 4 KiB of f.
-func (l *logFile) beginsWith(f *os.File) bool {
-	all, err := l.openListed()
+// check opens the file for a test.
+func (l *logFile) check(test func(*os.File) bool) (bool, error) {
+	f, err := l.open()
 	if err != nil {
-		return false
-	}
-	defer all.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() == 0 {
-		return false
+		return false, err
 	}
 
-	for _, offset := range []int64{0, max(info.Size()-records.HeadBytes, 0)} {
-		var part, same [records.HeadBytes]byte
-		n, _ := f.ReadAt(part[:], offset)
-		if k, _ := all.ReadAt(same[:n], offset); k < n || !bytes.Equal(part[:n], same[:n]) {
-			return false
-		}
-	}
-
-	return true
+	defer f.Close()
+	return test(f), nil
 }
 
-// findRotated opens the rotated file that id names, or else a copy of it. It returns nil if there
-// is none.
-func (s *Source) findRotated(live string, id records.Identity) (*os.File, error) {
-	for {
-		f, err := s.searchRotated(live, id)
-		if !errors.Is(err, errMoved) {
-			return f, err
-		}
+// beginsWith reports whether the plain file all begins with the content of part. It compares the first 4 KiB of
+// part, and the last ones unless it is compressed.
+func (s *Source) beginsWith(all, part *os.File) bool {
+	hasAt := func(offset int64, want []byte) bool {
+		got := make([]byte, len(want))
+		n, _ := all.ReadAt(got, offset)
+		return bytes.Equal(got[:n], want)
 	}
+
+	info, err := part.Stat()
+	if err != nil || !hasAt(0, s.readHead(part)) {
+		return false
+	}
+
+	tail := make([]byte, min(info.Size(), records.HeadBytes))
+	offset := info.Size() - int64(len(tail))
+	n, _ := part.ReadAt(tail, offset)
+	return codec.OfPath(part.Name()) != codec.None || hasAt(offset, tail[:n])
 }
 
-func (s *Source) searchRotated(live string, id records.Identity) (*os.File, error) {
-	files, err := s.logFiles(live)
-	if err != nil {
-		return nil, err
+// readHead returns the beginning of the content of a file that may be compressed.
+func (s *Source) readHead(f *os.File) []byte {
+	var from io.Reader = io.NewSectionReader(f, 0, records.HeadBytes)
+	if compression := codec.OfPath(f.Name()); compression != codec.None {
+		feed := content.NewFileFeed(f, content.Packing{Codec: compression, Window: content.WindowLimit(s.Budget)})
+		defer feed.Close()
+		from = feed
 	}
 
-	for _, matches := range []func(*os.File) bool{
-		func(f *os.File) bool { return records.VerifyIdentity(f, id, s.Shared) == nil },
-		func(f *os.File) bool { return s.isCopy(f, id) || s.isPacked(f, id) },
-	} {
-		for _, file := range slices.Backward(files) {
-			if file.isLive {
-				continue
-			}
+	head := make([]byte, records.HeadBytes)
+	n, _ := io.ReadFull(from, head)
+	return head[:n]
+}
 
-			f, err := file.openListed()
-			if err != nil {
-				return nil, err
-			}
-
-			if matches(f) {
-				return f, nil
-			}
-
-			f.Close()
-		}
-	}
-
-	return nil, nil
+// isSame reports whether f is the file that id names.
+func (s *Source) isSame(f *os.File, id records.Identity) bool {
+	return records.VerifyIdentity(f, id, s.Shared) == nil
 }
 
 // isCopy reports whether f begins with the same bytes as the file that id names.
@@ -176,23 +199,21 @@ func (s *Source) isCopy(f *os.File, id records.Identity) bool {
 
 // isPacked reports whether f is the file that id names, compressed.
 func (s *Source) isPacked(f *os.File, id records.Identity) bool {
-	compression := codec.OfPath(f.Name())
-	if compression == codec.None || id.HeadLen == 0 {
+	if codec.OfPath(f.Name()) == codec.None || id.HeadLen == 0 {
 		return false
 	}
 
-	m := content.NewFileFeed(f, content.Packing{Codec: compression, Window: content.WindowLimit(s.Budget)})
-	defer m.Close()
-	head := make([]byte, id.HeadLen)
-	n, _ := io.ReadFull(m, head)
-	return disk.HashOf(head[:n]) == id.HeadHash
+	head := s.readHead(f)
+	return disk.HashOf(head[:min(int64(len(head)), id.HeadLen)]) == id.HeadHash
 }
 
-// linkCount returns how many names a file has.
-func linkCount(info fs.FileInfo) uint64 {
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		return uint64(st.Nlink)
+// isUnfinished reports whether f is a temporary file that gzip data is written to, as the kubelet makes them.
+func isUnfinished(f *os.File) bool {
+	if filepath.Ext(f.Name()) != ".tmp" {
+		return false
 	}
 
-	return 1
+	var magic [2]byte
+	n, _ := f.ReadAt(magic[:], 0)
+	return bytes.HasPrefix([]byte{0x1f, 0x8b}, magic[:n])
 }

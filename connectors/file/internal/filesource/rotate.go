@@ -1,20 +1,15 @@
 package filesource
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"io/fs"
-	"maps"
+	"math"
 	"os"
-	"path/filepath"
-	"slices"
 	"sync"
-
-	"github.com/bmatcuk/doublestar/v4"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -29,191 +24,339 @@ import (
 //   - The file is copied and then emptied. The copy has the records that we had not read yet, at
 //     the same offset.
 //
-// Each position names its file, so that a later run finds it under its new name.
+// Each position names its file, so that a later run finds it under its new name. That name is the
+// evidence of how the log's rotated files are named.
 type RotatedLog struct {
-	source    *Source
-	claim     connectors.Claim
-	path      string // the path that the writer writes to
-	rechecked bool   // current was read again after a later file had records
-	isRenamed bool   // at its last end, current was one of the rotated files
+	source *Source
+	claim  connectors.Claim
+	path   string      // the path that the writer writes to
+	at     logPosition // while there is a current file, only at.Log is up to date
+	isNew  bool        // the partition has not begun a file
 
-	mu      sync.Mutex // guards the fields below: only Read changes them, but Lag and Close use them
-	current *records.Reader
+	rechecked   bool  // current was read again after a later file had records
+	isBusy      bool  // see IdleState
+	isCopy      bool  // current is a copy of the position's file
+	wasFinished bool  // this run has read the position's file to its end after it had left the path
+	openedAt    int64 // when current had last been written to before it was opened
+	latest      int64 // limits at.Log.Modified
+
+	stamp     string     // of the path before the last resume
+	waiting   idle.State // while there is no current file
+	guessedAt time.Time  // see hasPatience
+
+	mu      sync.Mutex      // guards the fields below: only Read changes them, but Lag and Close use them
+	current *records.Reader // nil while there is no file to read
 	closed  bool
 }
 
+var _ idle.Reader = (*RotatedLog)(nil)
+
 // Read implements connectors.Reader.
 func (l *RotatedLog) Read(ctx context.Context) (*message.Batch, error) {
-	for {
-		b, err := l.current.Read(ctx)
-		if err == nil {
-			l.rechecked = false
-			return b, nil
+	for ctx.Err() == nil {
+		batch, err := l.readOrMove(ctx)
+		if batch != nil {
+			return batch, nil
 		}
 
-		var next *records.Reader
-		switch {
-		case errors.Is(err, records.ErrRewritten):
-			next, err = l.readCopy(err)
-		case errors.Is(err, records.ErrReplaced), errors.Is(err, connectors.ErrEndOfInput):
-			b, next, err = l.findNext(ctx, err)
+		if err != nil && !errors.Is(err, errMoved) {
+			return nil, err
 		}
+	}
 
-		switch {
-		case errors.Is(err, errMoved), b == nil && next == nil && err == nil:
-		case next == nil:
-			return b, err
-		default:
-			if err := l.switchReader(next); err != nil {
+	return nil, ctx.Err()
+}
+
+// readOrMove returns nothing at all if the caller has to read again.
+func (l *RotatedLog) readOrMove(ctx context.Context) (*message.Batch, error) {
+	if l.current == nil {
+		if stamp, err := l.source.Stamp(l.claim.Partition); err != nil || stamp == "" || stamp != l.stamp || l.waiting.IsBusy {
+			if err := l.resume(ctx); err != nil {
 				return nil, err
 			}
 		}
-	}
-}
 
-// readCopy returns a reader of the copy that was made before the current file was emptied. Without
-// a copy, the unread records are lost, and readCopy returns that error.
-func (l *RotatedLog) readCopy(lost error) (*records.Reader, error) {
-	f, err := l.source.findRotated(l.path, l.current.Identity())
+		if l.current == nil {
+			return nil, connectors.ErrEndOfInput
+		}
+	}
+
+	if l.at.id.HeadLen == 0 && l.at.Log.Modified == 0 && !l.endsAtEnd() {
+		return l.leaveEmpty()
+	}
+
+	batch, err := l.current.Read(ctx)
+	switch isRewritten := errors.Is(err, records.ErrRewritten); {
+	case isRewritten && !l.isCopy:
+		return nil, l.openCopy(ctx, err)
+	case isRewritten: // we had read lines that were written after the copy was made
+		return l.leaveFile(ctx, false)
+	case errors.Is(err, records.ErrReplaced), errors.Is(err, connectors.ErrEndOfInput):
+		return l.leaveFile(ctx, true)
+	}
+
 	if err != nil {
 		return nil, err
 	}
 
-	if f == nil {
-		return nil, lost
-	}
-
-	return l.openReader(f, l.current.Position())
+	l.rechecked, l.isCopy = false, false
+	return l.completeBatch(batch)
 }
 
-// findNext returns a reader of the next file, or a last batch of the current one. If there is no
-// next file, it returns the error end. If it returns nothing at all, the caller reads the current
-// file again.
-func (l *RotatedLog) findNext(ctx context.Context, end error) (*message.Batch, *records.Reader, error) {
-	f, waiting, err := l.nextFile()
-	switch {
-	case err != nil:
-		return nil, nil, err
-	case waiting:
-		return nil, nil, connectors.ErrEndOfInput
-	case f == nil:
-		return nil, nil, end
+// leaveEmpty closes a first file that is empty. It returns a batch without records, which commits when that
+// was. Otherwise nobody could tell later which rotated files are newer.
+func (l *RotatedLog) leaveEmpty() (*message.Batch, error) {
+	l.at.AtEnd, l.at.File = true, l.at.id.String()
+	l.at.Log.Modified, l.stamp = l.openedAt, ""
+
+	batch := message.NewBatch()
+	batch.End = l.at.Encode()
+	l.at.Log.addTo(batch)
+	return batch, l.switchReader(nil)
+}
+
+func (l *RotatedLog) completeBatch(batch *message.Batch) (*message.Batch, error) {
+	info, err := l.current.Stat()
+	if err != nil {
+		batch.Release()
+		return nil, err
+	}
+
+	l.at.Log.Modified = min(info.ModTime().UnixNano(), l.latest)
+	l.at.Log.addTo(batch)
+	return batch, nil
+}
+
+func (l *RotatedLog) endsAtEnd() bool { return cmp.Or(l.claim.Spec, l.source.Spec).ExitOnEmpty }
+
+// isAtPath reports whether the current file is the live one.
+func (l *RotatedLog) isAtPath() bool {
+	current, err := l.current.Stat()
+	return err == nil && l.source.holdsFile(l.path, &logFile{info: current})
+}
+
+// view lists the log's files. If the position's file has a name of a new shape, the log adopts that shape.
+func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
+	if l.current != nil {
+		l.at.Position, l.at.id = l.current.Position(), l.current.Identity()
+	}
+
+	view, err := l.source.viewLog(l.path, l.at)
+	if err != nil || view.own < 0 || l.at.Log.hasShape(view.files[view.own].name) {
+		return view, err
+	}
+
+	// A partition that has begun the file keeps it. One that can't see our decision would read it too.
+	own := &view.files[view.own]
+	isTaken := !l.seesOthers() && l.source.partitionAt(own.path) != ""
+	if !isTaken {
+		if isTaken, err = l.isReadByOther(ctx, own); err != nil {
+			return nil, err
+		}
+	}
+
+	if isTaken {
+		return l.source.viewLog(l.path, logPosition{Log: l.at.Log})
+	}
+
+	if l.at.Log.Shapes == nil {
+		l.at.Log.Shapes = map[string]int64{}
+	}
+
+	l.at.Log.Shapes[own.name.shape] = view.earliest(view.own)
+	l.at.Log.Renames, err = own.check(func(f *os.File) bool { return l.source.isSame(f, l.at.id) })
+	return view, err
+}
+
+func (l *RotatedLog) isReadByOther(ctx context.Context, file *logFile) (bool, error) {
+	f, err := file.open()
+	if err != nil {
+		return false, err
+	}
+
+	defer f.Close()
+	_, hasRead, err := l.findRival(ctx, f, file)
+	return hasRead, err
+}
+
+// openCopy continues in the copy that was made before the current file was emptied. Without a copy, the
+// unread records are lost, and openCopy returns that error.
+func (l *RotatedLog) openCopy(ctx context.Context, lost error) error {
+	view, err := l.view(ctx)
+	if err != nil {
+		return err
+	}
+
+	if current, err := l.current.Stat(); err != nil || view.own < 0 || os.SameFile(current, view.files[view.own].info) {
+		return lost
+	}
+
+	f, err := view.files[view.own].open()
+	if err != nil {
+		return err
+	}
+
+	return l.openAt(f, l.at.Position, view, view.own)
+}
+
+// leaveFile moves on from the end of the current file, if a later one has records. It may first return a last batch.
+func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.Batch, error) {
+	// An idle file gets here twice a second, so don't list its directory without a reason.
+	if l.isBusy = false; l.isAtPath() {
+		return nil, connectors.ErrEndOfInput
+	}
+
+	view, err := l.view(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var next *os.File
+	var index int
+	l.isBusy = view.own >= 0 || l.isCopy && view.live != nil
+	if view.own >= 0 {
+		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
+			return nil, cmp.Or(err, connectors.ErrEndOfInput)
+		}
+	} else if !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
+		return nil, connectors.ErrEndOfInput
+	}
+
+	if batch, isFinished, err := l.finishFile(ctx, mayHaveRest); !isFinished {
+		next.Close()
+		return batch, err
+	}
+
+	if next != nil {
+		return nil, l.openAt(next, startAfter(l.current.Position()), view, index)
+	}
+
+	l.at.Position = l.current.Position()
+	l.at.AtEnd, l.wasFinished = true, true
+	return nil, l.resume(ctx)
+}
+
+// finishFile reads what is left of the current file after a later one has got records.
+func (l *RotatedLog) finishFile(ctx context.Context, mayHaveRest bool) (_ *message.Batch, isFinished bool, _ error) {
+	if !mayHaveRest {
+		return nil, true, nil
 	}
 
 	if !l.rechecked {
 		// The writer may have written to the current file after we reached its end, but before
 		// it wrote to the next one.
-		f.Close()
 		l.rechecked = true
-		return nil, nil, wait.Sleep(ctx, l.source.QuietPeriod)
+		return nil, false, wait.Sleep(ctx, l.source.QuietPeriod)
 	}
 
 	// The last line won't get its line end any more.
-	if b, err := l.current.ReadRest(ctx); b != nil || err != nil {
-		f.Close()
-		return b, nil, err
+	batch, err := l.current.ReadRest(ctx)
+	if batch != nil {
+		batch, err = l.completeBatch(batch)
 	}
 
-	next, err := l.openReader(f, records.Position{Record: l.current.Position().Record})
-	return nil, next, err
+	return batch, batch == nil && err == nil, err
 }
 
-// nextFile opens the oldest file that is newer than the current one and has records. waiting means
-// that the log was rotated, but there is no such file yet.
-func (l *RotatedLog) nextFile() (f *os.File, waiting bool, err error) {
-	at, err := l.current.Stat()
-	if err != nil {
-		return nil, false, err
-	}
-
-	l.isRenamed = false
-
-	// An idle file gets here twice a second, so don't list its directory without a reason.
-	if live, err := os.Stat(l.path); err == nil && os.SameFile(live, at) {
-		return nil, false, nil
-	}
-
-	files, err := l.source.logFiles(l.path)
-	if err != nil || len(files) == 0 {
-		return nil, false, err
-	}
-
-	l.isRenamed = slices.ContainsFunc(files, func(file logFile) bool { return os.SameFile(file.info, at) })
-	newest := &files[len(files)-1]
-	if os.SameFile(newest.info, at) || newest.isLive && len(files) == 1 && linkCount(at) == 0 {
-		return nil, false, nil // no rotation: another file has replaced this one
-	}
-
-	from := slices.IndexFunc(files, func(file logFile) bool { return os.SameFile(file.info, at) }) + 1
-	for i := range files[from:] {
-		file := &files[from+i]
-		older := from == 0 && !file.isLive && !file.info.ModTime().After(at.ModTime()) // the current file was deleted
-		if older || file.info.Size() == 0 {
+// pickNext opens the first file from an index on that has records for this partition. It returns nil if
+// there is none. The live file follows the rotated ones.
+func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *os.File, index int, err error) {
+	for index = from; index < len(view.files); index++ {
+		file := &view.files[index]
+		if f, err = view.openUnlessRedundant(file); err != nil {
+			return nil, 0, err
+		} else if f == nil {
 			continue
 		}
 
-		f, err := file.openListed()
-		if err != nil {
-			return nil, false, err
+		_, isTaken, err := l.findRival(ctx, f, file)
+		if err == nil && !isTaken {
+			return f, index, nil
 		}
 
-		// Skip the current file if it was compressed meanwhile. Skip a copy that is still being
-		// made, because the live file still has all of its content.
-		if !file.isLive && (l.source.isPacked(f, l.current.Identity()) || newest.isLive && newest.beginsWith(f)) {
-			f.Close()
-			continue
+		if f.Close(); err != nil {
+			return nil, 0, err
 		}
-
-		return f, false, nil
 	}
 
-	return nil, true, nil
+	if !view.hasLiveContent() {
+		return nil, index, nil
+	}
+
+	f, err = view.live.open()
+	return f, index, err
 }
 
-// openReader returns a reader of the next file, which owns f.
-func (l *RotatedLog) openReader(f *os.File, at records.Position) (*records.Reader, error) {
+// openAt makes f the current file, and takes it. If f is from a view, it has the index there.
+func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, index int) error {
+	isOwn := l.source.isSame(f, l.at.id) || !l.at.hasFile()
 	claim := l.claim
-	claim.Record.Source, at.File, at.AtEnd = "", "", false
-	r, err := l.source.NewReader(f, l.path, claim, at)
-	if err != nil {
-		f.Close()
-		return nil, err
+	claim.Record.Source, at.File = "", ""
+
+	var next *records.Reader
+	info, err := f.Stat()
+	if err == nil {
+		next, err = l.source.NewReader(f, l.path, claim, at)
 	}
 
-	if l.claim.Log != nil {
+	if err != nil {
+		f.Close()
+		return err
+	}
+
+	// The reader notices only changes after it was made.
+	if f.Name() == l.path && (view != nil && !l.source.isSame(f, view.live.id) || at.Offset > 0 && !l.source.isSame(f, l.at.id)) {
+		return errors.Join(errMoved, next.Close())
+	}
+
+	if l.latest = math.MaxInt64; view != nil && index < len(view.files) {
+		l.latest = view.earliest(index+1) - 1
+	}
+
+	if !isOwn && l.claim.Log != nil {
 		l.claim.Log.Info("the log was rotated: continue in another file", "file", f.Name(), "record", at.Record)
 	}
 
-	return r, nil
+	l.at.id, l.at.Log.Born = next.Identity(), birthTime(f)
+	if l.openedAt = max(min(info.ModTime().UnixNano(), l.latest), 1); l.at.id.HeadLen > 0 {
+		l.at.Log.Modified = l.openedAt
+	}
+
+	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && at.Offset > 0
+	return l.switchReader(next)
 }
 
 // switchReader makes next the current reader.
 func (l *RotatedLog) switchReader(next *records.Reader) error {
 	l.mu.Lock()
-	before := l.current
-	closed := l.closed
-	if !closed {
+	before, closed := l.current, l.closed
+	if closed {
+		before = next
+	} else {
 		l.current, l.rechecked = next, false
 	}
 
 	l.mu.Unlock()
+	if before != nil {
+		_ = before.Close() // it has only read
+	}
+
 	if closed {
-		_ = next.Close()
 		return context.Canceled
 	}
 
-	return before.Close()
+	return nil
 }
 
 // IdleState implements idle.Reader. The stamp describes only the live file, but the writer may still
-// write to a file that was renamed.
+// write to a file that was renamed. And if a copy is deleted, only this run knows that it was finished.
 func (l *RotatedLog) IdleState() idle.State {
-	var state idle.State
-	if current, ok := any(l.current).(idle.Reader); ok {
-		state = current.IdleState()
+	if l.current == nil {
+		return l.waiting
 	}
 
-	state.IsBusy = state.IsBusy || l.isRenamed
+	state := l.current.IdleState()
+	state.IsBusy = state.IsBusy || l.isBusy
 	return state
 }
 
@@ -221,9 +364,15 @@ func (l *RotatedLog) IdleState() idle.State {
 func (l *RotatedLog) Settle(context.Context, message.Position) error { return nil }
 
 // Lag implements connectors.Reader: the bytes left in the current file.
-func (l *RotatedLog) Lag() int64 { return l.Current().Lag() }
+func (l *RotatedLog) Lag() int64 {
+	if current := l.Current(); current != nil {
+		return current.Lag()
+	}
 
-// Current returns the reader of the file that is being read.
+	return 0
+}
+
+// Current returns the reader of the file that is being read, or nil.
 func (l *RotatedLog) Current() *records.Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -234,82 +383,9 @@ func (l *RotatedLog) Current() *records.Reader {
 func (l *RotatedLog) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.closed = true
+	if l.closed = true; l.current == nil {
+		return nil
+	}
+
 	return l.current.Close()
-}
-
-// locateFile opens the file in which a run begins: the recorded one, whatever its name is now. If
-// moved is false, it opened the file at the path, which the caller has to check.
-func (s *Source) locateFile(live, recorded string) (f *os.File, moved bool, err error) {
-	f, err = disk.OpenRegular(s.Spec.Access, live)
-	if recorded == "" || fileconfig.TakesFiles(s.Config) || err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return f, false, err
-	}
-
-	id, idErr := records.ParseIdentity(recorded)
-	if idErr != nil || f != nil && records.VerifyIdentity(f, id, s.Shared) == nil {
-		return f, false, err
-	}
-
-	rotated, searchErr := s.findRotated(live, id)
-	if rotated == nil {
-		if searchErr != nil {
-			err = searchErr
-		}
-
-		return f, false, err
-	}
-
-	if f != nil {
-		f.Close()
-	}
-
-	return rotated, true, nil
-}
-
-// withoutRotated removes files that rotation made from another file on the list, because they are
-// read as part of that log. Between two steps of a rotation the log itself may be missing, so the
-// source remembers its name.
-func (s *Source) withoutRotated(names []string) []string {
-	if fileconfig.TakesFiles(s.Config) {
-		return names
-	}
-
-	for _, name := range names {
-		s.knownLogs.Store(name, true)
-	}
-
-	logs := map[string]bool{}
-	for _, name := range names {
-		log := logName(name)
-		if _, rotated := s.knownLogs.Load(log); rotated {
-			name = log
-		}
-
-		logs[name] = true
-	}
-
-	return slices.Sorted(maps.Keys(logs))
-}
-
-// firstFile returns where to begin a log that was never read: the oldest file that the configured
-// path matches.
-func (s *Source) firstFile(live string) string {
-	if s.glob == "" || fileconfig.TakesFiles(s.Config) {
-		return live
-	}
-
-	files, err := s.logFiles(live)
-	if err != nil {
-		return live // opening it reports the error
-	}
-
-	for _, file := range files {
-		rel, err := filepath.Rel(filepath.FromSlash(s.root), file.path)
-		if err == nil && file.info.Size() > 0 && doublestar.MatchUnvalidated(s.glob, filepath.ToSlash(rel)) {
-			return file.path
-		}
-	}
-
-	return live
 }

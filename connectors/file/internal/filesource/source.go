@@ -15,7 +15,6 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -41,14 +40,14 @@ const attrEscaped = "path_escaped"
 // Source lists and opens the files of one input. It keeps no file open.
 type Source struct {
 	*records.Input
-	node      string      // this node's name
-	root      string      // static part of the path
-	glob      string      // the rest, with slashes; "" for a single file
-	folder    fs.FS       // root, for a pattern
-	opened    atomic.Bool // by an earlier run
-	knownLogs sync.Map    // names of logs that were listed; see withoutRotated
-	listings  listings
-	isNested  bool // in another input
+	node     string      // this node's name
+	root     string      // static part of the path
+	glob     string      // the rest, with slashes; "" for a single file
+	folder   fs.FS       // root, for a pattern
+	opened   atomic.Bool // by an earlier run
+	listings listings
+	patience time.Duration // see RotatedLog.hasPatience
+	isNested bool          // in another input
 
 	// Now is time.Now, except in tests.
 	Now func() time.Time
@@ -62,6 +61,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 	}
 
 	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now}
+	s.listings.maxRest, s.patience = maxListingRest, defaultPatience
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
 		s.root = path.Dir(p)
@@ -129,7 +129,7 @@ func (s *Source) FilePath(p connectors.Partition) (string, error) {
 
 // Identify implements connectors.Source. The identity grows with the file until it covers the first
 // 4 KiB.
-func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded string) (string, error) {
+func (s *Source) Identify(ctx context.Context, p connectors.Partition, recorded string) (string, error) {
 	name, err := s.FilePath(p)
 	if err != nil {
 		return "", err
@@ -147,14 +147,10 @@ func (s *Source) Identify(_ context.Context, p connectors.Partition, recorded st
 		return s.identifyTaken(name, recorded)
 	}
 
-	if recorded == "" {
-		name = s.firstFile(name)
-	}
-
-	f, err := disk.OpenRegular(s.Spec.Access, name)
+	f, err := s.openIdentified(ctx, name, recorded)
 	if errors.Is(err, fs.ErrNotExist) {
-		if recorded != "" {
-			// Open knows from the position whether unread records were lost.
+		if recorded != "" || len(parseRotated(filepath.Base(name))) > 0 {
+			// Open knows whether unread records were lost.
 			return recorded, nil
 		}
 
@@ -223,29 +219,7 @@ func (s *Source) openNow(ctx context.Context, claim connectors.Claim) (connector
 		return s.NewTypedReader(claim, name, at, nil), nil
 	}
 
-	f, moved, err := s.locateFile(name, cmp.Or(at.File, claim.Record.Source))
-	if errors.Is(err, fs.ErrNotExist) {
-		if at.AtEnd {
-			return DeletedFile{}, nil
-		}
-
-		return nil, disk.GapError(fmt.Errorf("%s was deleted before it was read to its end: the position is record %d at byte %d", name, at.Record, at.Offset))
-	}
-
-	if err != nil {
-		return nil, err
-	}
-
-	if moved {
-		at.File, claim.Record.Source = "", ""
-	}
-
-	r, err := s.readFile(f, claim, at)
-	if err != nil || fileconfig.TakesFiles(s.Config) {
-		return r, err
-	}
-
-	return &RotatedLog{source: s, claim: claim, path: name, current: r.(*records.Reader)}, nil
+	return s.openLog(ctx, claim, name)
 }
 
 // readFile returns a reader of f, which owns f. On an error it closes f.

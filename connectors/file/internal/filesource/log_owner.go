@@ -1,0 +1,265 @@
+package filesource
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/internal/idle"
+)
+
+// A listing can't tell whether app-1.log is a rotated file of app.log or a log of its own, so it becomes a
+// partition. Before such a partition begins a file, it looks at the checkpoints of the others that may read it.
+
+const (
+	// defaultPatience is how long a partition waits for evidence that may never come.
+	defaultPatience = 30 * time.Second
+	// maxIndex limits the search for a file whose index was shifted.
+	maxIndex = 99
+)
+
+// verdict says whether a partition reads a file.
+type verdict struct {
+	isOthers bool
+	// isLost means that it can't be told which partition reads the file.
+	isLost bool
+	// wasShifted means that the file may have had another rotated name, and another partition.
+	wasShifted bool
+	// waitsFor is the path of a partition whose next commit decides. With isGuess, it may never do so.
+	waitsFor string
+	isGuess  bool
+}
+
+// partitionAt returns the id of the partition that the pattern makes of a path, or "".
+func (s *Source) partitionAt(path string) string {
+	rel, err := filepath.Rel(filepath.FromSlash(s.root), path)
+	if err != nil || s.glob == "" || !filepath.IsLocal(rel) || !doublestar.MatchUnvalidated(s.glob, filepath.ToSlash(rel)) {
+		return ""
+	}
+
+	return s.NewPartition(filepath.ToSlash(rel)).ID
+}
+
+// seesOthers reports whether the run can read the checkpoints of other files. Another input may rename its partitions.
+func (l *RotatedLog) seesOthers() bool { return l.claim.RecordOf != nil && !l.source.isNested }
+
+// positionOf returns the committed position of the other partition at a path. It has no file if there is none.
+func (l *RotatedLog) positionOf(ctx context.Context, path string) (logPosition, error) {
+	partition := l.source.partitionAt(path)
+	if partition == "" || path == l.path || !l.seesOthers() {
+		return logPosition{}, nil
+	}
+
+	record, err := l.claim.RecordOf(ctx, partition)
+	if err != nil {
+		return logPosition{}, err
+	}
+
+	return parseLogPosition(record)
+}
+
+// mayBegin reports whether this partition reads f. If that isn't decided yet, it sets l.waiting.
+func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bool, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return false, err
+	}
+
+	var waitsFor string
+	var isLost bool
+	for _, name := range parseRotated(filepath.Base(f.Name())) {
+		verdict, err := l.judgeFile(ctx, f, &logFile{source: l.source, path: f.Name(), info: info, name: name})
+		if err != nil || verdict.isOthers {
+			return false, err
+		}
+
+		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience()) {
+			waitsFor = verdict.waitsFor
+		}
+
+		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
+	}
+
+	switch {
+	case waitsFor != "":
+		l.waiting = idle.State{IsBusy: true, Waits: "the file may be a rotated one, so it waits to see whether the partition of " + waitsFor + " reads it"}
+		return false, nil
+	case isLost:
+		return false, disk.GapError(fmt.Errorf("%s was renamed by a rotation before its first run, so it is unknown whether it has been read", f.Name()))
+	}
+
+	l.guessedAt = time.Time{}
+	return true, nil
+}
+
+// hasPatience reports whether the partition still waits for evidence that may never come.
+func (l *RotatedLog) hasPatience() bool {
+	if l.guessedAt.IsZero() {
+		l.guessedAt = time.Now()
+	}
+
+	return !l.endsAtEnd() && time.Since(l.guessedAt) < l.source.patience
+}
+
+// judgeFile decides whether f belongs to the log that its name suggests, or to a partition that has had it under another name.
+func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (verdict, error) {
+	log := filepath.Join(filepath.Dir(file.path), file.name.log())
+	if log == l.path || !l.seesOthers() || l.source.partitionAt(log) == "" {
+		return verdict{}, nil
+	}
+
+	at, err := l.positionOf(ctx, log)
+	if err != nil {
+		return verdict{}, err
+	}
+
+	if !at.hasFile() {
+		// In the middle of a rotation the log is missing, and only names such as app.log.1 suggest that it will return.
+		if info, err := os.Stat(log); err == nil && info.Mode().IsRegular() || file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" {
+			return verdict{waitsFor: log, isGuess: true}, nil
+		}
+
+		return verdict{}, nil
+	}
+
+	// An empty file is judged again when it has content.
+	if isUnfinished(f) || len(l.source.readHead(f)) == 0 {
+		return verdict{isOthers: file.info.Size() > 0 || at.Log.hasShape(file.name) || !file.name.isPlain || file.name.isTemporary}, nil
+	}
+
+	result, err := l.judgeByLog(f, file, log, at)
+	if err != nil || result.isOthers {
+		return result, err
+	}
+
+	rival, hasRead, err := l.findRival(ctx, f, file)
+	switch {
+	case rival == "":
+	case hasRead || file.path == l.path:
+		return verdict{isOthers: hasRead, waitsFor: rival}, nil
+	case !l.source.holdsFile(rival, file):
+		// If neither has committed, the partition that had the file first reads it, since the other has it at its
+		// path. After another rotation, that can't be told any more.
+		return verdict{waitsFor: rival, isGuess: true, isLost: true}, nil
+	}
+
+	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
+		result.wasShifted = true
+	}
+
+	// A compression may be under way, whose result then replaces the original.
+	_, noOriginal := os.Stat(file.path[:len(file.path)-len(file.name.packing)])
+	if result.waitsFor == "" && (file.name.isTemporary || !file.name.isPlain && noOriginal == nil) {
+		result.waitsFor, result.isGuess = log, true
+	}
+
+	return result, err
+}
+
+func (s *Source) holdsFile(path string, file *logFile) bool {
+	info, err := os.Stat(path)
+	return err == nil && os.SameFile(info, file.info)
+}
+
+// judgeByLog decides whether f belongs to a log that has committed a position.
+func (l *RotatedLog) judgeByLog(f *os.File, file *logFile, log string, at logPosition) (_ verdict, err error) {
+	// The file's time must not be from before the position.
+	if file.info, err = f.Stat(); err != nil {
+		return verdict{}, err
+	}
+
+	s, since, hasShape := l.source, at.Log.Shapes[file.name.shape], at.Log.hasShape(file.name)
+	isLogs, guess := hasShape && file.modified() >= since, verdict{waitsFor: log, isGuess: true}
+	if live, err := disk.OpenRegular(s.Spec.Access, log); err == nil {
+		defer live.Close()
+		switch isAtPath := s.isSame(live, at.id); {
+		case isLogs:
+			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
+			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)
+			return verdict{isOthers: !isYounger}, nil
+		case isAtPath && (s.beginsWith(live, f) || at.id.HeadLen == 0 && file.modified() > at.Log.Modified):
+			return guess, nil // a copy, after which the log may be emptied
+		case isAtPath:
+			return verdict{wasShifted: hasShape}, nil
+		}
+	}
+
+	view, err := s.viewLog(log, at)
+	if err != nil {
+		return verdict{}, err
+	}
+
+	if _, err := file.check(func(*os.File) bool { return true }); err != nil {
+		return verdict{}, err // the listing may be that of an empty mount
+	}
+
+	switch {
+	case isLogs && (view.own >= 0 || view.live != nil || !file.name.isPlain || at.Log.Modified == 0 || file.modified() <= at.Log.Modified):
+		return verdict{isOthers: true}, nil
+	case hasShape && !isLogs:
+		return verdict{wasShifted: true}, nil
+	case view.own < 0:
+		return guess, nil // the log has ended, or its run is ahead of its checkpoint
+	}
+
+	index := slices.IndexFunc(view.files, func(listed logFile) bool { return listed.path == file.path })
+	if index >= 0 && view.files[index].modified() >= view.earliest(view.own) {
+		return verdict{waitsFor: log}, nil
+	}
+
+	return verdict{}, nil
+}
+
+// findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
+// had the file under another index, or before its compression.
+func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (rival string, hasRead bool, _ error) {
+	for _, path := range earlierPaths(file) {
+		at, err := l.positionOf(ctx, path)
+		switch {
+		case err != nil:
+			return "", false, err
+		case at.id.HeadLen == 0 || !l.source.isSame(f, at.id) && !l.source.isPacked(f, at.id):
+		case at.File != "":
+			return path, true, nil
+		case rival == "" || l.source.holdsFile(rival, file):
+			rival = path
+		}
+	}
+
+	return rival, false, nil
+}
+
+// earlierPaths returns the paths that a rotated file may have had since it was rotated.
+func earlierPaths(file *logFile) (paths []string) {
+	add := func(label string) (exists bool) {
+		plain := filepath.Join(filepath.Dir(file.path), file.name.stem+label+file.name.ext)
+		if paths = append(paths, plain); !file.name.isPlain {
+			paths = append(paths, plain+file.name.packing)
+		}
+
+		_, err := os.Lstat(paths[len(paths)-1])
+		return err == nil
+	}
+
+	before, index := file.name.splitIndex()
+	if index < 0 || before+strconv.Itoa(index) != file.name.label {
+		add(file.name.label)
+		return paths
+	}
+
+	// One index is free while the files are shifted.
+	for i, last := 0, index; i <= min(last+2, maxIndex); i++ {
+		if add(before + strconv.Itoa(i)) {
+			last = max(last, i)
+		}
+	}
+
+	return paths
+}
