@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files drop-folders wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -75,6 +75,10 @@ soak-files:
 # Generated histories of a drop folder, with kills and freezes.
 soak-drop-folders:
 	MQB_DROP_HISTORIES=2000 MQB_DROP_SEED=$(SEED) $(SOAK_TEST) -run TestDropFolderHistories ./connectors/file
+
+# Generated histories of rotated logs, with kills and freezes.
+soak-logs:
+	MQB_LOG_HISTORIES=2000 MQB_LOG_SEED=$(SEED) $(SOAK_TEST) -run TestLogHistories ./connectors/file/internal/filesource
 
 # All types of Spark, pandas, polars and DuckDB, into PostgreSQL and into Parquet that all four read.
 soak-programs:

@@ -8,12 +8,14 @@ import (
 	"os/exec"
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestMain(m *testing.M) {
 	harness.RunAtOnce(4)
-	harness.Main(m)
+	harness.Main(m, goleak.IgnoreTopFunction("gopkg.in/natefinch/lumberjack%2ev2.(*Logger).millRun")) // Close doesn't end it
 }
 
 // runWith runs a command with more environment.
