@@ -121,6 +121,12 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	}
 
 	if !at.hasFile() {
+		if !l.isNew { // the files may be shifted before the log's first run
+			if _, hasRead, err := l.findRival(ctx, f, file); hasRead || err != nil {
+				return verdict{isOthers: true}, err
+			}
+		}
+
 		// In the middle of a rotation the log is missing, and only names such as app.log.1 suggest that it will return.
 		if info, err := os.Stat(log); err == nil && info.Mode().IsRegular() || file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" {
 			return verdict{waitsFor: log, isGuess: true}, nil
@@ -142,11 +148,11 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	rival, hasRead, err := l.findRival(ctx, f, file)
 	switch {
 	case rival == "":
-	case hasRead || file.path == l.path:
-		return verdict{isOthers: hasRead, waitsFor: rival}, nil
-	case !l.source.holdsFile(rival, file):
+	case hasRead:
+		return verdict{isOthers: true}, nil
+	case file.path == l.path || !l.source.holdsFile(rival, file):
 		// If neither has committed, the partition that had the file first reads it, since the other has it at its
-		// path. After another rotation, that can't be told any more.
+		// path. It is a gap if that doesn't happen, or if another rotation hides which was first.
 		return verdict{waitsFor: rival, isGuess: true, isLost: true}, nil
 	}
 
