@@ -204,8 +204,8 @@ func (a *attempt) sleepIfIdle(ctx context.Context, out *outcome) bool {
 // endAsleep is the lease.Tenure.End of a run whose partition has begun to sleep.
 const endAsleep = "done: the partition sleeps until its input changes"
 
-// holdRuntime keeps the runtime of a partition that is about to sleep, until the route changes or fails. Its
-// middlewares may remember records, and the next partition needn't connect again.
+// holdRuntime keeps the runtime of a partition that is about to sleep, until the route changes or fails. The
+// next partition then needn't connect again, or open the stores of the middlewares.
 func (a *attempt) holdRuntime(ctx context.Context) {
 	node, route := a.node, a.route
 	_, release, err := node.runtimes.acquire(ctx, route.UID, route.Generation, route.Spec)

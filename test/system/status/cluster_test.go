@@ -50,6 +50,7 @@ type world struct {
 	grown      wait.Signal
 	fault      atomic.Pointer[fault]
 	ports      atomic.Int64
+	sinks      atomic.Int64                // that were created
 	known      atomic.Pointer[cause.Cause] // what the database knows about its fault
 	writeTime  atomic.Int64                // how long a write takes
 	slowTotals atomic.Bool                 // the coordinator doesn't answer writes of totals
@@ -258,6 +259,7 @@ func (w *world) registry() *connectors.Registry {
 			return route.SinkCapabilities{Durable: true, Locality: route.Shared}
 		}},
 		NewSink: func(any, connectors.Site) (connectors.Sink, error) {
+			w.sinks.Add(1)
 			return &connectors.ConnectionSink[database]{
 				Connect:    func(context.Context) (database, error) { return database{w}, w.fail("connect") },
 				Disconnect: func(database) {},

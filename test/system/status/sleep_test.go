@@ -435,7 +435,7 @@ func TestLastRowWithoutALineEndIsShown(t *testing.T) {
 	})
 }
 
-func TestStepsRememberRecordsOfRetiredFiles(t *testing.T) {
+func TestRouteKeepsItsConnectionsAndStepsBetweenFiles(t *testing.T) {
 	inFolder(t, func(f *folder) {
 		f.start("a")
 		f.applyRoute("r", fmt.Sprintf(`output: {database: {}}, input: {file: {path: "%s/*.txt", format: raw, delete: true},
@@ -444,6 +444,10 @@ func TestStepsRememberRecordsOfRetiredFiles(t *testing.T) {
 			f.append(number, `{"id":1}`+"\n")
 			f.pass(20 * time.Second)
 			f.wantAwake(0)
+		}
+
+		if n := f.sinks.Load(); n != 1 {
+			f.t.Errorf("three files have created the output %d times", n)
 		}
 
 		entry, err := f.catalog.Get(f.t.Context(), "r")
