@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions age
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -165,6 +165,11 @@ soak-upgrade:
 # 300 Kafka partitions on three nodes and three brokers, with kills, freezes, an upgrade and the way back.
 soak-partitions:
 	$(SOAK_TEST) -v -run TestManyKafkaPartitions ./test/system/e2e
+
+# A year in minutes. Only what docs/operation/age.md lists may grow, and its remedies must work.
+AGE_ROUNDS ?= 20
+soak-age:
+	MQB_AGE_ROUNDS=$(AGE_ROUNDS) $(SOAK_TEST) -v ./test/system/age
 
 # PostgreSQL 18, MySQL 8.4, MariaDB and MongoDB as sources that are restarted, restored or replaced by a replica.
 soak-restores:

@@ -12,7 +12,7 @@ needed=(
   postgresql pgbouncer locales-all mariadb-server redis-server rabbitmq-server mosquitto prometheus
   chromium:chromium fonts-dejavu-core openssl spin systemd zstd lz4
 )
-[ "${2:-}" != soak ] || needed+=(docker.io docker-compose iproute2 make perl wget)
+[ "${2:-}" != soak ] || needed+=(docker.io docker-compose iproute2 kcat:kcat make perl wget)
 
 packages=()
 for entry in "${needed[@]}"; do
