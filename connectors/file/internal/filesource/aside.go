@@ -112,6 +112,7 @@ func (s *Source) identifyTaken(name, recorded string) (string, error) {
 	if len(files) == 0 {
 		return "", err
 	}
+
 	defer closeFiles(files)
 
 	id, err := records.ReadIdentity(files[0], s.Shared, records.HeadBytes)

@@ -96,7 +96,7 @@ type logger struct {
 	rotated []*writtenFile // those that are kept
 	steps   []func()       // the rest of a rotation
 
-	isClaimed, hasLostPosition bool
+	isClaimed bool
 }
 
 func (l *logger) newest() *writtenFile { return l.files[len(l.files)-1] }

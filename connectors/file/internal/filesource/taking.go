@@ -152,6 +152,7 @@ func (r *takingReader) openFile() (err error) {
 	if err != nil {
 		return err
 	}
+
 	defer func() { closeFiles(files) }()
 
 	hasName := r.at.File != "" && r.at.File != noFile

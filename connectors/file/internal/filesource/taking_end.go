@@ -91,6 +91,7 @@ func (r *takingReader) Settle(_ context.Context, position message.Position) erro
 	if !r.mu.TryLock() {
 		return nil // a Read takes the file, or Finish
 	}
+
 	defer r.mu.Unlock()
 
 	return r.takeFile()
