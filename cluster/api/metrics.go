@@ -124,7 +124,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			collectRecords(ch, descLegRecords, leg.Counters, p.Route, p.Partition, leg.Name)
 		}
 
-		if r.Sleeps == 0 {
+		if isSum := r.Sleeps > 0 && p.Partition == ""; !isSum {
 			ch <- gauge(descState, 1, p.Route, p.Partition, string(p.State))
 			ch <- gauge(descEpoch, float64(p.Epoch), p.Route, p.Partition)
 		}
