@@ -7,7 +7,6 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
-	"runtime/metrics"
 	"sync"
 	"time"
 
@@ -56,6 +55,7 @@ func Limit(messages int64) {
 	if limits.highest == 0 {
 		limits.highest, limits.isContained = findHighest(debug.SetMemoryLimit(-1), os.DirFS("/"))
 		adjustAfterCollection()
+		new(rest).watch()
 	}
 
 	limits.messages, limits.lowest = messages, messages+headroom
@@ -103,23 +103,21 @@ type usage struct {
 }
 
 func readUsage() usage {
-	samples := []metrics.Sample{
-		{Name: "/memory/classes/total:bytes"},
-		{Name: "/memory/classes/heap/released:bytes"},
-		{Name: "/memory/classes/heap/free:bytes"},
-		{Name: "/memory/classes/heap/objects:bytes"},
-		{Name: "/gc/heap/live:bytes"},
-		{Name: "/gc/scan/total:bytes"},
-		{Name: "/gc/scan/heap:bytes"},
-		{Name: "/gc/heap/allocs:bytes"},
-	}
-	metrics.Read(samples)
-	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) } // #nosec G115 -- sizes of memory
+	value := readMetrics(
+		"/memory/classes/total:bytes",
+		"/memory/classes/heap/released:bytes",
+		"/memory/classes/heap/free:bytes",
+		"/memory/classes/heap/objects:bytes",
+		"/gc/heap/live:bytes",
+		"/gc/scan/total:bytes",
+		"/gc/scan/heap:bytes",
+		"/gc/heap/allocs:bytes",
+	)
 
-	live := value(4) - int64(len(ballast))
+	live := value[4] - int64(len(ballast))
 	return usage{
-		overhead: value(0) - value(1) - value(2) - value(3),
-		live:     live, scanned: value(5), pointerFree: max(live-value(6), 0), allocated: value(7),
+		overhead: value[0] - value[1] - value[2] - value[3],
+		live:     live, scanned: value[5], pointerFree: max(live-value[6], 0), allocated: value[7],
 	}
 }
 
