@@ -81,8 +81,11 @@ func (r *idleReader) Unwrap() connectors.Reader { return r.Reader }
 
 // Read implements connectors.Reader.
 func (r *idleReader) Read(ctx context.Context) (*message.Batch, error) {
-	if r.state.stamp != "" { // only Read changes it
-		r.stamp = r.takeStamp()
+	if ended := r.state; ended.stamp != "" { // only Read changes it
+		// As for a sleeper, the same stamp means that there is nothing to do. An open file may outlive its name.
+		if r.stamp = r.takeStamp(); r.stamp == ended.stamp && !ended.IsBusy && r.stamp != idle.Gone && r.stamp != unknownStamp {
+			return nil, connectors.ErrEndOfInput
+		}
 	}
 
 	batch, err := r.Reader.Read(ctx)

@@ -387,7 +387,8 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 				return nil
 			}
 
-			_ = wait.Sleep(readCtx, growthPoll)
+			// All partitions poll together, because waking a thread costs more than a poll.
+			_ = wait.Sleep(readCtx, growthPoll-time.Duration(time.Now().UnixNano())%growthPoll)
 		case readCtx.Err() != nil: // handled at the start of the loop
 		default:
 			return r.sendItem(ctx, out, item{err: cause.At(cause.Input, err)})

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strconv"
 
 	"golang.org/x/sys/unix"
 
@@ -48,5 +49,10 @@ func stampFile(name string) (string, error) {
 		return "", fmt.Errorf("file source: stat %s: %w", name, err)
 	}
 
-	return fmt.Sprintf("%x:%x:%x:%x", info.Ino, info.Size, info.Mtim.Nano(), info.Ctim.Nano()), nil
+	stamp := strconv.AppendUint(make([]byte, 0, 72), info.Ino, 16)
+	for _, number := range [...]int64{info.Size, info.Mtim.Nano(), info.Ctim.Nano()} {
+		stamp = strconv.AppendInt(append(stamp, ':'), number, 16)
+	}
+
+	return string(stamp), nil
 }
