@@ -17,7 +17,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -310,16 +309,12 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 	// The route must not have been deleted and created again since its source was asked.
 	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
 	stored := d.mirrors.partitions.Snapshot()
-	sleepy, maySleep := connectors.As[idle.Source[connectors.Partition]](lister.source)
-	if maySleep {
-		lister.sleepers.partitions.updateTo(stored)
-	}
-
-	if err := d.savePartitions(ctx, lister, stored, listed, guard); err != nil || !maySleep {
+	lister.sleepers.beginRound(lister.source, stored)
+	if err := d.savePartitions(ctx, lister, stored, listed, guard); err != nil {
 		return len(found), err
 	}
 
-	return len(found), lister.sleepers.review(ctx, sleepy, listed, guard)
+	return len(found), lister.sleepers.review(ctx, listed, guard)
 }
 
 // recordResult stores the error for the node's status, and logs it if it is new.
@@ -374,19 +369,19 @@ func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored l
 		}
 	}
 
+	var added []string
 	for key, partition := range listed {
 		if lister.sleepers.isAsleep(key) {
 			continue
 		}
 
-		p := target.newPartition(partition)
 		kv, isStored := stored.Get(key)
 		if !isStored || kv.ModRevision < target.routeRevision {
-			p.Late = known
-			ops[key] = lease.Put(key, lease.Encode(p))
+			added = append(added, key)
 			continue
 		}
 
+		p := target.newPartition(partition)
 		if bytes.Equal(kv.Value, lease.Encode(p)) {
 			continue // most are unchanged, and decoding them costs more than listing them
 		}
@@ -396,6 +391,13 @@ func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored l
 		if value := lease.Encode(p); !bytes.Equal(kv.Value, value) {
 			ops[key] = lease.Put(key, value)
 		}
+	}
+
+	slices.Sort(added)
+	for _, key := range added {
+		p := target.newPartition(listed[key])
+		p.Late, p.Asleep = known, lister.sleepers.admit(key, listed[key])
+		ops[key] = lease.Put(key, lease.Encode(p))
 	}
 
 	for kv := range stored.All(prefix) {

@@ -141,7 +141,7 @@ func (n *Node) idlePartitions(tables *tables, leads bool) []actors.Idle {
 		}
 
 		row := tables.routes.rows[key.Route]
-		if sleep := partition.value.Asleep; sleep != nil && (!row.value.Paused || sleep.Stamp == idle.Gone) {
+		if sleep := partition.value.Asleep; sleep != nil && !partition.value.IsQueued() && (!row.value.Paused || sleep.Stamp == idle.Gone) {
 			continue // a sleeper has no lag, unless a pause keeps it from waking
 		}
 
@@ -153,6 +153,8 @@ func (n *Node) idlePartitions(tables *tables, leads bool) []actors.Idle {
 		state := lease.StateUnassigned
 		if row.value.Paused {
 			state = lease.StatePaused
+		} else if partition.value.IsQueued() {
+			state = lease.StateAcquiring
 		}
 
 		out = append(out, actors.Idle{

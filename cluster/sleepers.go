@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -18,11 +19,13 @@ import (
 )
 
 const (
-	// sleeperInterval replaces listInterval while a route has sleepers. wakeInterval does while some wait for their turn.
-	sleeperInterval, wakeInterval = 4 * time.Second, 500 * time.Millisecond
-	// wakesAtOnce bounds the sleepers that wake in one round. It also bounds those that are awake only to be checked,
-	// each for up to wakeTime.
-	wakesAtOnce, wakeTime = 256, 10 * time.Second
+	// wakeInterval replaces listInterval while sleepers wait for their turn.
+	wakeInterval = 500 * time.Millisecond
+	// wakesAtOnce bounds the changed sleepers that wake in one round.
+	wakesAtOnce = 256
+	// Partitions that are new or have to be checked take turns, since each needs memory even while it waits for its
+	// start. A turn ends when the partition sleeps, or after turnTime.
+	turnsPerNode, turnTime = 512, 10 * time.Second
 	// reviewTime is how long a round may spend on records, and again on retirement. The next one continues.
 	reviewTime = time.Second
 	// retiredAtOnce is the number of partitions that retire between two looks at the clock.
@@ -33,11 +36,16 @@ const (
 type sleepers struct {
 	*discovery
 	target     target
-	partitions table[string, lease.Partition] // by key
+	source     idle.Source[connectors.Partition] // nil unless its partitions may sleep
+	partitions table[string, lease.Partition]    // by key
 	// unchecked has the partitions that slept when the lister began. Their checkpoint records may have been restored since.
 	unchecked map[string]bool
-	// woken has the partitions that are awake only to be checked.
-	woken map[string]time.Time
+	// turns has the time at which each turn began. There may be up to maxTurns.
+	turns    map[string]time.Time
+	maxTurns int
+	maySleep bool
+	// hasQueue means that new partitions wait for their turn.
+	hasQueue bool
 	// pause is the longest time until the next round, or 0.
 	pause time.Duration
 	// isBehind means that some sleepers have yet to be checked or woken.
@@ -49,7 +57,7 @@ type sleeper = row[lease.Partition]
 func (d *discovery) newSleepers(target target) *sleepers {
 	all := func(key string) (string, bool) { return key, true }
 	return &sleepers{
-		discovery: d, target: target, woken: map[string]time.Time{},
+		discovery: d, target: target, turns: map[string]time.Time{},
 		partitions: table[string, lease.Partition]{mirror: d.mirrors.partitions, prefix: d.keys.Partitions(target.name), parse: all},
 	}
 }
@@ -65,48 +73,84 @@ func (s *sleepers) isAsleep(key string) bool {
 	return partition.value.Asleep != nil && s.isOwn(partition)
 }
 
-// review compares the sleepers with their source. listed has the keys of the partitions that the source has listed.
-func (s *sleepers) review(ctx context.Context, source idle.Source[connectors.Partition], listed map[string]connectors.Partition, guard []lease.Compare) error {
+// beginRound is called after a listing, and before the other methods.
+func (s *sleepers) beginRound(source connectors.Source, stored lease.Snapshot) {
+	if s.source, _ = connectors.As[idle.Source[connectors.Partition]](source); s.source == nil {
+		return
+	}
+
+	s.partitions.updateTo(stored)
 	s.pause, s.isBehind = 0, false
-	var asleep []sleeper
-	own := 0
+	maps.DeleteFunc(s.turns, func(key string, at time.Time) bool { return s.isAsleep(key) || time.Since(at) > turnTime })
+
+	switch s.maySleep = s.mirrors.maySleep(); {
+	case s.keepAwake || !s.maySleep:
+		s.maxTurns = math.MaxInt
+	case s.target.localNode != "" || s.target.pinnedNode != "":
+		s.maxTurns = turnsPerNode
+	default:
+		s.maxTurns = turnsPerNode * max(s.mirrors.nodes.Snapshot().Len(), 1)
+	}
+}
+
+// admit gives a new partition a turn, or else returns the sleep in which it waits for one.
+func (s *sleepers) admit(key string, partition connectors.Partition) *lease.Sleep {
+	if s.source == nil {
+		return nil
+	}
+
+	if _, hasTurn := s.turns[key]; !hasTurn && (s.hasQueue || len(s.turns) >= s.maxTurns) {
+		if stamp, _ := s.source.Stamp(partition); stamp != "" {
+			s.pause, s.isBehind = wakeInterval, true
+			return &lease.Sleep{Stamp: idle.Unread}
+		}
+	}
+
+	s.turns[key] = time.Now()
+	return nil
+}
+
+// review compares the sleepers with their source. listed has the keys of the partitions that the source has listed.
+func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Partition, guard []lease.Compare) error {
+	asleep, own := make([]string, 0, len(s.partitions.rows)), 0
 	for key, partition := range s.partitions.rows {
-		if s.isAsleep(key) {
-			asleep = append(asleep, partition)
+		if !s.isOwn(partition) {
+			continue
 		}
 
-		if s.isOwn(partition) {
-			own++
+		if own++; partition.value.Asleep != nil {
+			asleep = append(asleep, key)
 		}
 	}
 
 	if s.unchecked == nil {
 		s.unchecked = map[string]bool{}
-		for _, partition := range asleep {
-			s.unchecked[partition.Key] = true
+		for _, key := range asleep {
+			s.unchecked[key] = true
 		}
 	}
 
 	maps.DeleteFunc(s.unchecked, func(key string, _ bool) bool { return !s.isAsleep(key) })
-	maps.DeleteFunc(s.woken, func(key string, at time.Time) bool { return s.isAsleep(key) || time.Since(at) > wakeTime })
-	if len(asleep) == 0 {
+	if s.hasQueue = false; len(asleep) == 0 {
 		return nil
 	}
 
-	s.pause = sleeperInterval
 	kv, _ := s.mirrors.routes.Snapshot().Get(s.keys.Route(s.target.name))
 	route, err := lease.Decode[lease.Route](kv.Value)
-	if s.isBehind = err != nil || route.UID != s.target.uid || route.Generation != s.target.generation; s.isBehind {
+	if err != nil || route.UID != s.target.uid || route.Generation != s.target.generation {
+		s.isBehind = true
 		return nil // another lister is about to replace this one
 	}
 
-	found := s.sortSleepers(source, &route, asleep, listed)
-	if err := s.wake(ctx, found.changed, append(found.outdated, s.checkRecords(ctx, found.unchecked)...), listed, guard); err != nil {
+	found := s.sortSleepers(&route, asleep, listed)
+	s.hasQueue = len(found.queued) > 0
+	slices.SortFunc(found.queued, compareAge)
+	if err := s.wake(ctx, found.changed, slices.Concat(found.queued, found.outdated, s.checkRecords(ctx, found.unchecked)), listed, guard); err != nil {
 		return err
 	}
 
 	// The route keeps its last partition. Otherwise the next one wouldn't be Late, and nothing would name the route's node.
-	slices.SortFunc(found.gone, func(a, b sleeper) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
+	slices.SortFunc(found.gone, compareAge)
 	if len(found.gone) == own {
 		found.gone = found.gone[:own-1]
 	}
@@ -114,8 +158,13 @@ func (s *sleepers) review(ctx context.Context, source idle.Source[connectors.Par
 	return s.retire(ctx, append(found.foreign, found.gone...), guard)
 }
 
+func compareAge(a, b sleeper) int {
+	return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), cmp.Compare(a.Key, b.Key))
+}
+
 // sortedSleepers are those that need something.
 type sortedSleepers struct {
+	queued    []sleeper
 	changed   []sleeper // their input has
 	outdated  []sleeper // the route or the cluster has changed
 	unchecked []sleeper
@@ -123,23 +172,28 @@ type sortedSleepers struct {
 	foreign   []sleeper // this generation of the route doesn't read them
 }
 
-func (s *sleepers) sortSleepers(source idle.Source[connectors.Partition], route *lease.Route, asleep []sleeper, listed map[string]connectors.Partition) (found sortedSleepers) {
-	maySleep := s.mirrors.maySleep()
-	for _, partition := range asleep {
+func (s *sleepers) sortSleepers(route *lease.Route, asleep []string, listed map[string]connectors.Partition) (found sortedSleepers) {
+	for _, key := range asleep {
+		partition := s.partitions.rows[key]
+		if partition.value.IsQueued() {
+			found.queued = append(found.queued, partition)
+			continue
+		}
+
 		sleep, id := partition.value.Asleep, partition.value.ID
 		_, isListed := listed[partition.Key]
-		stamp, err := source.Stamp(listedPartition(partition.value))
+		stamp, err := s.source.Stamp(listedPartition(partition.value))
 		hasChanged := err != nil || stamp != sleep.Stamp
 
 		switch {
 		case !isListed && sleep.Stamp != idle.Gone && partition.value.Generation < s.target.generation:
 			found.foreign = append(found.foreign, partition)
-		case !isListed && sleep.Stamp == idle.Gone && maySleep && (!hasChanged || partition.value.Generation < s.target.generation):
+		case !isListed && sleep.Stamp == idle.Gone && s.maySleep && (!hasChanged || partition.value.Generation < s.target.generation):
 			found.gone = append(found.gone, partition)
 		// A route with exit_on_empty reads its input again only when it starts.
 		case hasChanged && (!s.target.spec.ExitOnEmpty || s.unchecked[partition.Key] || stamp == idle.Gone || sleep.Stamp == idle.Gone):
 			found.changed = append(found.changed, partition)
-		case !maySleep, !sleep.IsCurrent(route, id), s.keepAwake && s.unchecked[partition.Key]:
+		case !s.maySleep, !sleep.IsCurrent(route, id), s.keepAwake && s.unchecked[partition.Key]:
 			found.outdated = append(found.outdated, partition)
 		case s.unchecked[partition.Key]:
 			found.unchecked = append(found.unchecked, partition)
@@ -163,7 +217,7 @@ func (s *sleepers) checkRecords(ctx context.Context, unchecked []sleeper) (doubt
 	defer func() { _ = closeStore() }()
 	began := time.Now()
 	for i, partition := range unchecked {
-		if time.Since(began) > reviewTime || len(doubtful) == wakesAtOnce {
+		if time.Since(began) > reviewTime || len(doubtful) == turnsPerNode {
 			s.pause, s.isBehind = wakeInterval, true
 			break
 		}
@@ -187,17 +241,16 @@ func (s *sleepers) checkRecords(ctx context.Context, unchecked []sleeper) (doubt
 	return doubtful
 }
 
-// wake wakes as many partitions as it may. Those whose input has changed come first.
-func (s *sleepers) wake(ctx context.Context, changed, doubtful []sleeper, listed map[string]connectors.Partition, guard []lease.Compare) error {
-	// A node that keeps all partitions awake needs no turns.
-	if room := max(0, wakesAtOnce-len(s.woken)); !s.keepAwake && (len(changed) > wakesAtOnce || len(doubtful) > room) {
-		slices.SortFunc(changed, func(a, b sleeper) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
-		changed, doubtful = changed[:min(len(changed), wakesAtOnce)], doubtful[:min(len(doubtful), room)]
+// wake wakes as many partitions as it may. Those whose input has changed need no turn.
+func (s *sleepers) wake(ctx context.Context, changed, waiting []sleeper, listed map[string]connectors.Partition, guard []lease.Compare) error {
+	if room := max(0, s.maxTurns-len(s.turns)); !s.keepAwake && (len(changed) > wakesAtOnce || len(waiting) > room) {
+		slices.SortFunc(changed, compareAge)
+		changed, waiting = changed[:min(len(changed), wakesAtOnce)], waiting[:min(len(waiting), room)]
 		s.pause, s.isBehind = wakeInterval, true
 	}
 
 	ops := map[string]lease.Op{}
-	for _, partition := range slices.Concat(changed, doubtful) {
+	for _, partition := range slices.Concat(changed, waiting) {
 		awake := partition.value
 		if found, ok := listed[partition.Key]; ok {
 			awake = s.target.newPartition(found)
@@ -214,8 +267,8 @@ func (s *sleepers) wake(ctx context.Context, changed, doubtful []sleeper, listed
 		return errStale
 	}
 
-	for _, partition := range doubtful {
-		s.woken[partition.Key] = time.Now()
+	for _, partition := range waiting {
+		s.turns[partition.Key] = time.Now()
 	}
 
 	maps.DeleteFunc(s.unchecked, func(key string, _ bool) bool { _, isWoken := ops[key]; return isWoken })
@@ -251,9 +304,8 @@ func (m *mirrors) maySleep() bool {
 	return nodes.Synced
 }
 
-// needsNode reports whether the scheduler should place a partition. A sleeper on a node that is down counts, so
-// that it is reported: nobody would notice that its input changes.
+// needsNode reports whether the scheduler should place a partition.
 func (t *tables) needsNode(partition lease.Partition) bool {
 	_, isAlive := t.nodes.rows[partition.Node]
-	return partition.Asleep == nil || partition.Node != "" && !isAlive && partition.Asleep.Stamp != idle.Gone
+	return partition.NeedsOwner(isAlive)
 }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/idle"
 )
 
-// Sleep describes a partition that has no run, because its input is at its end. Only the owner stores it.
-// Anybody may wake the partition by removing it, as older releases do.
+// Sleep describes a partition that has no run, because its input is at its end. Only the owner stores it,
+// except for a new partition that waits for its turn. Anybody may wake the partition by removing it, as older releases do.
 type Sleep struct {
 	// Stamp is what the source said about the input before the last read.
 	Stamp string `json:"stamp"`
@@ -30,6 +32,15 @@ type Sleep struct {
 // IsCurrent reports whether the route and the position of the partition are still those of its last run.
 func (s *Sleep) IsCurrent(route *Route, partition string) bool {
 	return s.Generation == route.Generation && s.Restarts == route.Restarts[partition]
+}
+
+// IsQueued reports whether the partition waits for its first run.
+func (p *Partition) IsQueued() bool { return p.Asleep != nil && p.Asleep.Stamp == idle.Unread }
+
+// NeedsOwner reports whether the partition is awake, or sleeps on a node that is down. Nobody would then
+// notice that its input changes, so it must be reported like any partition without an owner.
+func (p *Partition) NeedsOwner(isNodeAlive bool) bool {
+	return p.Asleep == nil || p.Node != "" && !isNodeAlive && p.Asleep.Stamp != idle.Gone
 }
 
 // Sleep releases a partition and stores that it sleeps, in one transaction. It returns the revision of

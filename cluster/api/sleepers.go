@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 
-// sleeperRow describes a partition that sleeps. ok is false if it is awake, or if nothing could wake it.
+// sleeperRow describes a partition that sleeps. ok is false if it is awake or queued, or if nothing could wake it.
 func (s *Snapshot) sleeperRow(p partitionKey, about About) (row Lease, ok bool) {
 	partition, route := s.Partitions[p], s.Routes[p.route]
 	_, isOwned := s.Owners[p]
 	_, isAlive := s.Nodes[partition.Node]
 	sleep := partition.Asleep
-	if sleep == nil || isOwned || route.Paused || !about.Enabled || partition.Node != "" && !isAlive && sleep.Stamp != idle.Gone {
+	if partition.NeedsOwner(isAlive) || partition.IsQueued() || isOwned || route.Paused || !about.Enabled {
 		return row, false
 	}
 

@@ -254,6 +254,10 @@ func (s *Snapshot) unassignedReason(p partitionKey, about About) (lease.State, s
 		return lease.StateUnassigned, noScheduler
 	}
 
+	if partition := s.Partitions[p]; partition.IsQueued() {
+		return lease.StateAcquiring, "new files start in groups, and others are first"
+	}
+
 	return lease.StateUnassigned, waitingForScheduler
 }
 

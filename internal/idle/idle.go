@@ -8,6 +8,9 @@ package idle
 // Gone is the stamp of a partition whose data doesn't exist.
 const Gone = "gone"
 
+// Unread is stored as the stamp of a new partition that waits for its first run. No source returns it.
+const Unread = "unread"
+
 // Source is a connectors.Source whose partitions may sleep. Its readers must implement Reader.
 // P is connectors.Partition, which this package is not allowed to import.
 type Source[P any] interface {

@@ -19,8 +19,8 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
-// awake is how many idle files a node keeps running.
-const awake = 128
+// awake is how many idle files a node keeps running. turns is how many more it starts at once.
+const awake, turns = 128, 512
 
 // folder is a world whose route r reads the files of a directory. Each line differs from all others.
 type folder struct {
@@ -177,7 +177,7 @@ func TestIdleFilesSleepUntilTheyChange(t *testing.T) {
 		}
 
 		f.addLines(7, 8)
-		f.pass(5 * time.Second)
+		f.pass(6 * time.Second)
 		f.wantLines(1)
 	})
 }
@@ -312,21 +312,66 @@ func TestChangesOfTheRouteWakeSleepers(t *testing.T) {
 	})
 }
 
-func TestSleepersWakeInGroups(t *testing.T) {
-	inFolder(t, func(f *folder) {
-		f.addLines(0, 700)
-		f.start("a")
-		f.applyFiles("", "")
-		f.pass(6 * time.Second)
-		f.wantAwake(awake)
+// passInTurns lets time pass, and fails if too many partitions are awake.
+func (f *folder) passInTurns(d time.Duration) {
+	f.t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		if f.pass(100 * time.Millisecond); f.countKeys(f.keys.Assignments()) > awake+turns {
+			f.t.Fatalf("%d partitions are awake at once", f.countKeys(f.keys.Assignments()))
+		}
+	}
+}
 
-		f.applyFiles("", ", batch_size: 7")
-		for range 100 {
-			if f.pass(100 * time.Millisecond); f.countKeys(f.keys.Assignments()) > awake+256 {
-				f.t.Fatalf("%d partitions are awake at once", f.countKeys(f.keys.Assignments()))
-			}
+// Hazard: a file that waits for its turn is shown as done, or is left out by a route that runs once.
+func TestQueuedFilesAreNotDone(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.addLines(0, turns+10)
+		f.start("a")
+		f.applyFiles("", ", exit_on_empty: true")
+		f.pass(400 * time.Millisecond)
+		f.wantAwake(turns)
+
+		last := f.leases("a")[turns+9]
+		if r := f.route("a"); last.State != lease.StateAcquiring || last.Broken || last.Asleep || r.State == lease.StateDone || r.Trouble != nil {
+			f.t.Errorf("the last file: %+v\nits route: %+v", last, r)
 		}
 
+		f.kill("a")
+		f.pass(f.ttl + time.Second)
+		f.start("a")
+		f.must(f.nodes["a"].Wait(f.t.Context(), "r"))
+		if len(f.lines) != f.written {
+			f.t.Errorf("Wait has returned after %d of %d lines", len(f.lines), f.written)
+		}
+	})
+}
+
+func TestQueuedFileThatIsDeletedIsAGap(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.addLines(0, turns+10)
+		f.start("a")
+		f.applyFiles("", "")
+		f.pass(400 * time.Millisecond)
+		f.must(os.Remove(f.path(turns + 9)))
+		f.pass(10 * time.Second)
+
+		if last := f.leases("a")[turns+9]; !strings.Contains(last.Reason, "deleted before it was read") {
+			f.t.Errorf("a queued file that was deleted: %+v", last)
+		}
+	})
+}
+
+func TestFilesStartAndWakeInGroups(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.addLines(0, awake+turns+100)
+		f.start("a")
+		f.applyFiles("", "")
+		f.passInTurns(6 * time.Second)
+		f.wantAwake(awake)
+		f.wantLines(1)
+
+		f.applyFiles("", ", batch_size: 7")
+		f.passInTurns(10 * time.Second)
 		if slices.ContainsFunc(f.leases("a"), func(l api.Lease) bool { return l.Epoch != 2 }) {
 			f.t.Error("not each file has run once with the new generation")
 		}
