@@ -393,7 +393,7 @@ func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored l
 		}
 	}
 
-	slices.Sort(added)
+	slices.SortFunc(added, compareNames)
 	for _, key := range added {
 		p := target.newPartition(listed[key])
 		p.Late, p.Asleep = known, lister.sleepers.admit(key, listed[key])

@@ -44,6 +44,7 @@ type sleepers struct {
 	turns    map[string]time.Time
 	maxTurns int
 	maySleep bool
+	listedAt time.Time
 	// hasQueue means that new partitions wait for their turn.
 	hasQueue bool
 	// pause is the longest time until the next round, or 0.
@@ -80,7 +81,7 @@ func (s *sleepers) beginRound(source connectors.Source, stored lease.Snapshot) {
 	}
 
 	s.partitions.updateTo(stored)
-	s.pause, s.isBehind = 0, false
+	s.listedAt, s.pause, s.isBehind = time.Now().UTC(), 0, false
 	maps.DeleteFunc(s.turns, func(key string, at time.Time) bool { return s.isAsleep(key) || time.Since(at) > turnTime })
 
 	switch s.maySleep = s.mirrors.maySleep(); {
@@ -102,7 +103,7 @@ func (s *sleepers) admit(key string, partition connectors.Partition) *lease.Slee
 	if _, hasTurn := s.turns[key]; !hasTurn && (s.hasQueue || len(s.turns) >= s.maxTurns) {
 		if stamp, _ := s.source.Stamp(partition); stamp != "" {
 			s.pause, s.isBehind = wakeInterval, true
-			return &lease.Sleep{Stamp: idle.Unread}
+			return &lease.Sleep{Stamp: idle.Unread, Since: s.listedAt}
 		}
 	}
 
@@ -144,7 +145,9 @@ func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Part
 
 	found := s.sortSleepers(&route, asleep, listed)
 	s.hasQueue = len(found.queued) > 0
-	slices.SortFunc(found.queued, compareAge)
+	slices.SortFunc(found.queued, func(a, b sleeper) int {
+		return cmp.Or(a.value.Asleep.Since.Compare(b.value.Asleep.Since), compareNames(a.Key, b.Key))
+	})
 	if err := s.wake(ctx, found.changed, slices.Concat(found.queued, found.outdated, s.checkRecords(ctx, found.unchecked)), listed, guard); err != nil {
 		return err
 	}
@@ -158,9 +161,10 @@ func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Part
 	return s.retire(ctx, append(found.foreign, found.gone...), guard)
 }
 
-func compareAge(a, b sleeper) int {
-	return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), cmp.Compare(a.Key, b.Key))
-}
+func compareAge(a, b sleeper) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
+
+// compareNames orders the partitions of one listing. Short names are first, because rotated files wait for their log.
+func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
 // sortedSleepers are those that need something.
 type sortedSleepers struct {

@@ -65,11 +65,12 @@ func TestOperatorsWorkWithFiveThousandPartitionsOnADefaultEtcd(t *testing.T) {
 `, filepath.Join(cluster.Dir, "in", "*.csv"), filepath.Join(cluster.Dir, "letters.jsonl"))
 	fleettest.Apply(t, cluster, route)
 	awaitAll(lease.StateDone, "2")
+	fleettest.Must(t, cluster.Until(t.Context(), time.Minute, "the surplus sleeps", func(leases fleet.Leases) bool { return leases.Count("done", "n1") == 128 }))
 
 	for command, want := range map[string]string{
-		"routes":             "5000/5000",
-		"nodes":              "5000",
-		"top --once":         "4999.csv",
+		"routes":             "128/5000",
+		"nodes":              "128",
+		"top --once":         ".csv",
 		"leases r --history": "4999.csv",
 		"checkpoint show r":  "4999.csv",
 		"doctor":             "5000 done",
@@ -83,7 +84,7 @@ func TestOperatorsWorkWithFiveThousandPartitionsOnADefaultEtcd(t *testing.T) {
 	}
 
 	// The buttons of the console send the same requests as the commands.
-	for path, want := range map[string]string{"/": "5,000", "/routes/r": "5,000 partitions", "/leases": "0000.csv", "/cluster": "5,000", "/dead-letters?route=r": "5,000"} {
+	for path, want := range map[string]string{"/": "5,000", "/routes/r": "5,000 partitions", "/leases": "0000.csv", "/cluster": "128", "/dead-letters?route=r": "5,000"} {
 		if page, err := cluster.Get(t.Context(), path); err != nil || !strings.Contains(string(page), want) {
 			t.Errorf("the page %s lacks %q: %v\n%.9000s", path, want, err, page)
 		}

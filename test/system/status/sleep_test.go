@@ -542,3 +542,22 @@ func TestSleepersAreNoWork(t *testing.T) {
 		}
 	})
 }
+
+func TestLogStartsBeforeItsManyRotatedFiles(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		for f.written < turns+10 {
+			f.written++
+			name := fmt.Sprintf("app-%d.txt", f.written)
+			if f.written == 1 {
+				name = "app.txt"
+			}
+
+			f.must(os.WriteFile(filepath.Join(f.dir, name), fmt.Appendln(nil, f.written), 0o600))
+		}
+
+		f.start("a")
+		f.applyFiles("", "")
+		f.pass(8 * time.Second)
+		f.wantLines(1)
+	})
+}

@@ -138,7 +138,7 @@ func (l *RotatedLog) findOwn(view *logView) (*logFile, error) {
 	return nil, nil
 }
 
-// isExcused reports whether it is no gap that the file of the position has gone: it was finished, or it was never this partition's.
+// isExcused reports whether the file of the position may be gone without a gap: it was finished, or it was never this partition's.
 func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 	if !l.isNew {
 		return l.at.AtEnd, nil
