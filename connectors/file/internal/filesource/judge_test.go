@@ -70,12 +70,15 @@ func (h *history) noteDeletion(l *logger, file *writtenFile) {
 	}
 }
 
-func (h *history) noteRotation(l *logger) {
-	position := h.positionFile(l)
+func (h *history) noteNewFile(l *logger) {
 	if main := h.loggers[0]; l != main && (!main.isClaimed || h.positionFile(main) == nil || !h.hasBegun(h.positionFile(main))) && !h.isMatched(l.live) {
 		h.causes[main] = "the log was claimed empty, so a new file beside it may be its copy"
 	}
+}
 
+func (h *history) noteRotation(l *logger) {
+	h.noteNewFile(l)
+	position := h.positionFile(l)
 	switch {
 	case position != nil && position.path == "":
 		h.causes[l] = "the log was rotated after the file of the position was deleted"

@@ -23,6 +23,8 @@ const (
 	defaultPatience = 30 * time.Second
 	// maxIndex limits the search for a file whose index was shifted.
 	maxIndex = 99
+	// maxWindow is the highest index of Logback's fixed window.
+	maxWindow = 21
 )
 
 // verdict says whether a partition reads a file.
@@ -91,6 +93,8 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 	case waitsFor != "":
 		l.waiting = idle.State{IsBusy: true, Waits: "the file may be a rotated one, so it waits to see whether the partition of " + waitsFor + " reads it"}
 		return false, nil
+	case isLost && !l.source.holdsFile(f.Name(), &logFile{info: info}):
+		return false, errMoved
 	case isLost:
 		return false, disk.GapError(fmt.Errorf("%s was renamed by a rotation before its first run, so it is unknown whether it has been read", f.Name()))
 	}
@@ -121,18 +125,7 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	}
 
 	if !at.hasFile() {
-		if !l.isNew { // the files may be shifted before the log's first run
-			if _, hasRead, err := l.findRival(ctx, f, file); hasRead || err != nil {
-				return verdict{isOthers: true}, err
-			}
-		}
-
-		// In the middle of a rotation the log is missing, and only names such as app.log.1 suggest that it will return.
-		if info, err := os.Stat(log); err == nil && info.Mode().IsRegular() || file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" {
-			return verdict{waitsFor: log, isGuess: true}, nil
-		}
-
-		return verdict{}, nil
+		return l.judgeBeforeLog(ctx, f, file, log)
 	}
 
 	// An empty file is judged again when it has content.
@@ -140,33 +133,58 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 		return verdict{isOthers: file.info.Size() > 0 || at.Log.hasShape(file.name) || !file.name.isPlain || file.name.isTemporary}, nil
 	}
 
+	// A compression may be under way. The file is complete only if its original was gone before we looked at it.
+	_, noOriginal := os.Stat(file.path[:len(file.path)-len(file.name.packing)])
 	result, err := l.judgeByLog(f, file, log, at)
 	if err != nil || result.isOthers {
 		return result, err
 	}
 
-	rival, hasRead, err := l.findRival(ctx, f, file)
-	switch {
-	case rival == "":
-	case hasRead:
-		return verdict{isOthers: true}, nil
-	case file.path == l.path || !l.source.holdsFile(rival, file):
-		// If neither has committed, the partition that had the file first reads it, since the other has it at its
-		// path. It is a gap if that doesn't happen, or if another rotation hides which was first.
-		return verdict{waitsFor: rival, isGuess: true, isLost: true}, nil
+	if rivals, err := l.judgeByRival(ctx, f, file); rivals != (verdict{}) || err != nil {
+		return rivals, err
 	}
 
 	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
 		result.wasShifted = true
 	}
 
-	// A compression may be under way, whose result then replaces the original.
-	_, noOriginal := os.Stat(file.path[:len(file.path)-len(file.name.packing)])
 	if result.waitsFor == "" && (file.name.isTemporary || !file.name.isPlain && noOriginal == nil) {
 		result.waitsFor, result.isGuess = log, true
 	}
 
-	return result, err
+	return result, nil
+}
+
+// judgeBeforeLog decides about f while its log has not been claimed. The files may be shifted meanwhile.
+func (l *RotatedLog) judgeBeforeLog(ctx context.Context, f *os.File, file *logFile, log string) (verdict, error) {
+	// Most numbered files are not logs, so only a few of them pay for the search.
+	_, index := file.name.splitIndex()
+	mayBeShifted := index >= 0 && index <= maxWindow
+	if mayBeShifted || !l.isNew {
+		if result, err := l.judgeByRival(ctx, f, file); result != (verdict{}) || err != nil {
+			return result, err
+		}
+	}
+
+	// In the middle of a rotation the log is missing, and only some names suggest that it will return.
+	mayReturn := file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" || mayBeShifted && !l.isNew
+	if info, err := os.Stat(log); mayReturn || err == nil && info.Mode().IsRegular() {
+		return verdict{waitsFor: log, isGuess: true}, nil
+	}
+
+	return verdict{}, nil
+}
+
+// judgeByRival returns the zero verdict unless a partition that has had f under another name comes first.
+func (l *RotatedLog) judgeByRival(ctx context.Context, f *os.File, file *logFile) (verdict, error) {
+	rival, hasRead, err := l.findRival(ctx, f, file)
+	if hasRead || rival == "" || file.path != l.path && l.source.holdsFile(rival, file) {
+		return verdict{isOthers: hasRead}, err
+	}
+
+	// If neither has committed, the partition that had the file first reads it, since the other has it at its
+	// path. It is a gap if that doesn't happen, or if another rotation hides which was first.
+	return verdict{waitsFor: rival, isGuess: true, isLost: true}, nil
 }
 
 func (s *Source) holdsFile(path string, file *logFile) bool {
@@ -216,7 +234,7 @@ func (l *RotatedLog) judgeByLog(f *os.File, file *logFile, log string, at logPos
 	}
 
 	index := slices.IndexFunc(view.files, func(listed logFile) bool { return listed.path == file.path })
-	if index >= 0 && view.files[index].modified() >= view.earliest(view.own) {
+	if index >= 0 && view.files[index].modified() >= view.ownSince() {
 		return verdict{waitsFor: log}, nil
 	}
 

@@ -105,13 +105,13 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	return l.openSuccessor(ctx, view)
 }
 
-// findOwn returns the unfinished file of the position, or nil. If the partition's file was a rotated one
+// findOwn returns the file of the position if it may have unread records, or nil. If the partition's file was a rotated one
 // from the beginning, its log may have shifted or compressed it since.
 func (l *RotatedLog) findOwn(view *logView) (*logFile, error) {
 	switch {
 	case view.own >= 0:
 		return &view.files[view.own], nil
-	case l.at.AtEnd, l.isNew && filepath.Ext(l.path) == ".tmp":
+	case l.wasFinished, l.isNew && filepath.Ext(l.path) == ".tmp":
 		return nil, nil
 	}
 
@@ -122,7 +122,7 @@ func (l *RotatedLog) findOwn(view *logView) (*logFile, error) {
 		}
 
 		for _, file := range rotated {
-			if file.name.shape != name.shape {
+			if file.name.shape != name.shape || l.at.AtEnd && file.modified() <= l.at.Log.Modified {
 				continue
 			}
 

@@ -46,7 +46,35 @@ func (s *Source) viewLog(path string, at logPosition) (*logView, error) {
 
 	sortRotated(view.files)
 	view.own = slices.IndexFunc(view.files, func(file logFile) bool { return own != nil && file.path == own.path })
+	view.placeEmptyOwn()
 	return view, nil
+}
+
+// placeEmptyOwn moves an empty file of the position after the files that were created before it. A program may
+// write to the previous file for a while, which then looks newer.
+func (v *logView) placeEmptyOwn() {
+	born := func(file logFile) (time int64) {
+		_, _ = file.check(func(f *os.File) bool { time = birthTime(f); return true }) // a later step notices if it has moved
+		return time
+	}
+
+	for ; v.own >= 0 && v.own+1 < len(v.files) && v.files[v.own].info.Size() == 0; v.own++ {
+		if next := born(v.files[v.own+1]); next == 0 || next >= born(v.files[v.own]) {
+			return
+		}
+
+		v.files[v.own], v.files[v.own+1] = v.files[v.own+1], v.files[v.own]
+	}
+}
+
+// ownSince returns a time that divides the files before that of the position from the others.
+func (v *logView) ownSince() int64 {
+	since := v.earliest(v.own)
+	if v.own > 0 && v.files[v.own].info.Size() == 0 {
+		since = max(since, min(v.files[v.own-1].modified()+1, v.earliest(v.own+1)))
+	}
+
+	return since
 }
 
 // findFile returns the file of a position, or else a copy of it, or nil.

@@ -240,13 +240,7 @@ func (l *logger) planRenaming(file *writtenFile) {
 	})
 	if l.writesLate {
 		l.then(func() { must(l, os.WriteFile(l.live, nil, 0o644)) })
-		l.then(func() {
-			// A late line makes a file look newer than a live one that was claimed empty. If the partition of that file
-			// then commits nothing until the next rotation, the file is taken for the log's, and nobody reads it.
-			if file.isSeen || !l.isInfix {
-				l.write(l.random.IntN(3), false)
-			}
-		})
+		l.then(func() { l.write(l.random.IntN(3), false) })
 	}
 
 	l.then(func() {
@@ -343,6 +337,7 @@ func (l *logger) dropFile() {
 	}
 
 	l.remove(l.newest())
+	l.noteNewFile(l)
 	l.beginFile()
 }
 
@@ -351,7 +346,10 @@ func (l *logger) finish() {
 		l.act()
 	}
 
-	if l.rest != "" {
-		l.write(0, false)
+	// A log that has retired finds its rotated files when its name returns.
+	if l.out == nil {
+		l.write(1, false)
 	}
+
+	l.write(0, false)
 }

@@ -163,7 +163,7 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 		l.at.Log.Shapes = map[string]int64{}
 	}
 
-	l.at.Log.Shapes[own.name.shape] = view.earliest(view.own)
+	l.at.Log.Shapes[own.name.shape] = view.ownSince()
 	l.at.Log.Renames, err = own.check(func(f *os.File) bool { return l.source.isSame(f, l.at.id) })
 	return view, err
 }
