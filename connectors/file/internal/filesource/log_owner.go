@@ -23,7 +23,7 @@ const (
 	defaultPatience = 30 * time.Second
 	// maxIndex limits the search for a file whose index was shifted.
 	maxIndex = 99
-	// maxWindow is the highest index of Logback's fixed window.
+	// maxWindow is the highest index that is searched without a sign of a log. Logback's fixed window has about 20 files.
 	maxWindow = 21
 )
 
@@ -155,19 +155,18 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	return result, nil
 }
 
-// judgeBeforeLog decides about f while its log has not been claimed. The files may be shifted meanwhile.
+// judgeBeforeLog decides about f while its log has not been claimed. The files may be shifted or compressed meanwhile.
 func (l *RotatedLog) judgeBeforeLog(ctx context.Context, f *os.File, file *logFile, log string) (verdict, error) {
 	// Most numbered files are not logs, so only a few of them pay for the search.
 	_, index := file.name.splitIndex()
-	mayBeShifted := index >= 0 && index <= maxWindow
-	if mayBeShifted || !l.isNew {
+	if index <= maxWindow || !l.isNew {
 		if result, err := l.judgeByRival(ctx, f, file); result != (verdict{}) || err != nil {
 			return result, err
 		}
 	}
 
 	// In the middle of a rotation the log is missing, and only some names suggest that it will return.
-	mayReturn := file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" || mayBeShifted && !l.isNew
+	mayReturn := file.name.isTemporary || file.name.shape == "" && filepath.Ext(log) != "" || !l.isNew && index >= 0 && index <= maxWindow
 	if info, err := os.Stat(log); mayReturn || err == nil && info.Mode().IsRegular() {
 		return verdict{waitsFor: log, isGuess: true}, nil
 	}
