@@ -77,7 +77,7 @@ soak-drop-folders:
 	MQB_DROP_HISTORIES=2000 MQB_DROP_SEED=$(SEED) $(SOAK_TEST) -run TestDropFolderHistories ./connectors/file
 
 # Generated histories of rotated logs, with kills and freezes. The seed is fixed, because a few other
-# histories meet the limit for empty files in docs/guides/logs.md.
+# histories meet the limit for new routes in docs/guides/logs.md.
 LOG_SEED ?= 0
 soak-logs:
 	MQB_LOG_HISTORIES=2000 MQB_LOG_SEED=$(LOG_SEED) $(SOAK_TEST) -run TestLogHistories ./connectors/file/internal/filesource

@@ -27,12 +27,21 @@ func TestLogHistories(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("MQB_LOG_SEED"))
 	count, err := strconv.Atoi(os.Getenv("MQB_LOG_HISTORIES"))
 	deadline := time.Now().Add(time.Hour)
+	seeds := []int{2372, 3111, 3429, 4215, 4577, 4872, 101266} // rare races at the start of a route
 	if err != nil {
-		count, deadline = 2*len(schemes), time.Now().Add(5*time.Second)
+		seeds, count, deadline = nil, 2*len(schemes), time.Now().Add(5*time.Second)
+	}
+
+	for i := range count {
+		seeds = append(seeds, first+i)
 	}
 
 	var withCause, withGap, lines int
-	for seed := first; seed < first+count && time.Now().Before(deadline); seed++ {
+	for _, seed := range seeds {
+		if time.Now().After(deadline) {
+			break
+		}
+
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			h := newHistory(t, seed)
 			h.play()
