@@ -90,7 +90,11 @@ func (s *Source) findFile(files []logFile, at logPosition) (*logFile, error) {
 	slices.SortFunc(files, func(a, b logFile) int { return cmp.Compare(b.modified(), a.modified()) })
 	for _, matches := range []func(*os.File, records.Identity) bool{isSame, s.isCopy, s.isPacked} {
 		for i, file := range files {
-			isFound, err := file.check(func(f *os.File) bool { return matches(f, at.id) && !file.name.isForeign() })
+			isFound, err := file.check(func(f *os.File) bool {
+				// An empty file without a commit has only its inode, which any later file may have got. That proves no shape.
+				isGuess := at.id.HeadLen == 0 && at.Log.Modified == 0 && !at.Log.hasShape(file.name)
+				return !isGuess && matches(f, at.id) && !file.name.isForeign()
+			})
 			if isFound || err != nil && (at.Log.hasShape(file.name) || !errors.Is(err, fs.ErrPermission)) {
 				return &files[i], err
 			}
