@@ -561,3 +561,21 @@ func TestLogStartsBeforeItsManyRotatedFiles(t *testing.T) {
 		f.wantLines(1)
 	})
 }
+
+// logrotate's olddir moves the file, and the program writes to it until it is told to open the new one.
+func TestLogIsFollowedIntoAnotherFolder(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.startIdle("")
+		f.addLines(0, 1)
+		f.pass(6 * time.Second)
+
+		old := &folder{world: f.world, dir: f.t.TempDir(), written: f.written}
+		f.must(os.Rename(f.path(0), old.path(0)))
+		f.append(0, "")
+		f.pass(2 * time.Second)
+
+		old.addLines(0, 1)
+		f.pass(2 * time.Second)
+		old.wantLines(1)
+	})
+}

@@ -213,7 +213,7 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 
 	var next *os.File
 	var index int
-	l.isBusy = view.own >= 0 || l.isCopy && view.live != nil
+	l.isBusy = view.own >= 0 || view.live != nil
 	if view.own >= 0 {
 		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)
@@ -349,7 +349,7 @@ func (l *RotatedLog) switchReader(next *records.Reader) error {
 }
 
 // IdleState implements idle.Reader. The stamp describes only the live file, but the writer may still
-// write to a file that was renamed. And if a copy is deleted, only this run knows that it was finished.
+// write to a file that was renamed or moved away. And if a copy is deleted, only this run knows that it was finished.
 func (l *RotatedLog) IdleState() idle.State {
 	if l.current == nil {
 		return l.waiting
