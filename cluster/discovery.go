@@ -407,7 +407,7 @@ func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored l
 
 		partition, err := lease.Decode[lease.Partition](kv.Value)
 		if err == nil && partition.Generation < target.generation && (target.localNode == "" || partition.Node == target.localNode) {
-			ops[kv.Key] = lease.Delete(kv.Key)
+			ops[kv.Key] = lister.sleepers.dismiss(kv.Key, partition)
 		}
 	}
 

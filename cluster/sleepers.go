@@ -111,6 +111,17 @@ func (s *sleepers) admit(key string, partition connectors.Partition) *lease.Slee
 	return nil
 }
 
+// dismiss ends a partition that the route no longer has. If it can, it first only stops its run, so that it retires
+// with its history and totals.
+func (s *sleepers) dismiss(key string, partition lease.Partition) lease.Op {
+	if !s.maySleep {
+		return lease.Delete(key)
+	}
+
+	s.pause, partition.Asleep = wakeInterval, &lease.Sleep{Stamp: idle.Unread}
+	return lease.Put(key, lease.Encode(partition))
+}
+
 // review compares the sleepers with their source. listed has the keys of the partitions that the source has listed.
 func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Partition, guard []lease.Compare) error {
 	asleep, own := make([]string, 0, len(s.partitions.rows)), 0
@@ -179,19 +190,22 @@ type sortedSleepers struct {
 func (s *sleepers) sortSleepers(route *lease.Route, asleep []string, listed map[string]connectors.Partition) (found sortedSleepers) {
 	for _, key := range asleep {
 		partition := s.partitions.rows[key]
+		sleep, id := partition.value.Asleep, partition.value.ID
+		_, isListed := listed[key]
+		if !isListed && sleep.Stamp != idle.Gone && s.maySleep && partition.value.Generation < s.target.generation {
+			found.foreign = append(found.foreign, partition)
+			continue
+		}
+
 		if partition.value.IsQueued() {
 			found.queued = append(found.queued, partition)
 			continue
 		}
 
-		sleep, id := partition.value.Asleep, partition.value.ID
-		_, isListed := listed[partition.Key]
 		stamp, err := s.source.Stamp(listedPartition(partition.value))
 		hasChanged := err != nil || stamp != sleep.Stamp
 
 		switch {
-		case !isListed && sleep.Stamp != idle.Gone && partition.value.Generation < s.target.generation:
-			found.foreign = append(found.foreign, partition)
 		case !isListed && sleep.Stamp == idle.Gone && s.maySleep && (!hasChanged || partition.value.Generation < s.target.generation):
 			found.gone = append(found.gone, partition)
 		// A route with exit_on_empty reads its input again only when it starts.

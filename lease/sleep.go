@@ -11,7 +11,7 @@ import (
 )
 
 // Sleep describes a partition that has no run, because its input is at its end. Only the owner stores it,
-// except for a new partition that waits for its turn. Anybody may wake the partition by removing it, as older releases do.
+// except for one that discovery keeps from running. Anybody may wake the partition by removing it, as older releases do.
 type Sleep struct {
 	// Stamp is what the source said about the input before the last read.
 	Stamp string `json:"stamp"`
@@ -34,7 +34,7 @@ func (s *Sleep) IsCurrent(route *Route, partition string) bool {
 	return s.Generation == route.Generation && s.Restarts == route.Restarts[partition]
 }
 
-// IsQueued reports whether the partition waits for its first run.
+// IsQueued reports whether discovery keeps the partition from running, although it is not done.
 func (p *Partition) IsQueued() bool { return p.Asleep != nil && p.Asleep.Stamp == idle.Unread }
 
 // NeedsOwner reports whether the partition is awake, or sleeps on a node that is down. Nobody would then
@@ -103,7 +103,7 @@ type RetiredPartition struct {
 const retiredPerTxn = 24
 
 // Retire removes sleeping partitions of a route, with their pins and histories. Their totals go into the
-// sum of the route. It skips a group if one of its partitions has changed, or if guard doesn't hold.
+// sum of the route. It skips a group if one of its partitions has changed or still has a node, or if guard doesn't hold.
 func (k Keys) Retire(ctx context.Context, c Coordinator, guard []Compare, route, routeUID string, sleepers []KV) error {
 	for group := range slices.Chunk(sleepers, retiredPerTxn) {
 		if err := k.retireGroup(ctx, c, guard, route, routeUID, group); err != nil {
@@ -144,8 +144,12 @@ func (k Keys) retireGroup(ctx context.Context, c Coordinator, guard []Compare, r
 		}
 
 		retired.Last = slices.DeleteFunc(retired.Last, func(earlier RetiredPartition) bool { return earlier.ID == id })
-		retired.Last = append(retired.Last, RetiredPartition{ID: id, Epoch: sleep.Epoch, Since: sleep.Since, Position: sleep.Position, Written: totals.Written})
-		compares = append(compares, ModRevisionIs(sleepers[i].Key, sleepers[i].ModRevision))
+		if !partition.IsQueued() { // it was not done
+			retired.Last = append(retired.Last, RetiredPartition{ID: id, Epoch: sleep.Epoch, Since: sleep.Since, Position: sleep.Position, Written: totals.Written})
+		}
+
+		compares = append(compares, ModRevisionIs(sleepers[i].Key, sleepers[i].ModRevision), ModRevisionIs(k.Totals(uid, id), modRevision(got[2+2*i])),
+			ModRevisionIs(k.Assignment(route, id), 0), ModRevisionIs(k.Owner(route, id), 0)) // a run would write its history again
 		ops = append(ops, Delete(sleepers[i].Key), Delete(k.Pin(route, id)), Delete(k.Totals(uid, id)), Delete(k.History(uid, id)), Delete(k.Refusals(uid, id)))
 	}
 

@@ -8,7 +8,8 @@ package idle
 // Gone is the stamp of a partition whose data doesn't exist.
 const Gone = "gone"
 
-// Unread is stored as the stamp of a new partition that waits for its first run. No source returns it.
+// Unread is stored as the stamp of a partition that discovery keeps from running: a new one that waits for its
+// turn, or one that its route no longer has. No source returns it.
 const Unread = "unread"
 
 // Source is a connectors.Source whose partitions may sleep. Its readers must implement Reader.

@@ -579,3 +579,25 @@ func TestLogIsFollowedIntoAnotherFolder(t *testing.T) {
 		old.wantLines(1)
 	})
 }
+
+// Hazard: a change of the route removes partitions that are awake, and their histories stay forever.
+func TestFilesThatVanishDuringAChangeLeaveNoHistory(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.addLines(0, 5)
+		f.start("a")
+		f.applyFiles("", "")
+		f.pass(12 * time.Second)
+
+		for number := range 5 {
+			f.must(os.Remove(f.path(number)))
+		}
+
+		f.addLines(5, 6)
+		f.applyFiles("", ", batch_size: 7")
+		f.pass(12 * time.Second)
+
+		if histories, r := f.countKeys(f.keys.AllHistories()), f.route("a"); histories != 1 || r.Written != 6 {
+			f.t.Errorf("%d histories and %d written records, want 1 and 6", histories, r.Written)
+		}
+	})
+}
