@@ -44,7 +44,7 @@ type sleepers struct {
 	turns    map[string]time.Time
 	maxTurns int
 	maySleep bool
-	listedAt time.Time
+	listedAt int64 // the revision of the partitions in this round
 	// hasQueue means that new partitions wait for their turn.
 	hasQueue bool
 	// pause is the longest time until the next round, or 0.
@@ -81,7 +81,7 @@ func (s *sleepers) beginRound(source connectors.Source, stored lease.Snapshot) {
 	}
 
 	s.partitions.updateTo(stored)
-	s.listedAt, s.pause, s.isBehind = time.Now().UTC(), 0, false
+	s.listedAt, s.pause, s.isBehind = stored.Revision, 0, false
 	maps.DeleteFunc(s.turns, func(key string, at time.Time) bool { return s.isAsleep(key) || time.Since(at) > turnTime })
 
 	switch s.maySleep = s.mirrors.maySleep(); {
@@ -103,7 +103,7 @@ func (s *sleepers) admit(key string, partition connectors.Partition) *lease.Slee
 	if _, hasTurn := s.turns[key]; !hasTurn && (s.hasQueue || len(s.turns) >= s.maxTurns) {
 		if stamp, _ := s.source.Stamp(partition); stamp != "" {
 			s.pause, s.isBehind = wakeInterval, true
-			return &lease.Sleep{Stamp: idle.Unread, Since: s.listedAt}
+			return &lease.Sleep{Stamp: idle.Unread, ListedAt: s.listedAt}
 		}
 	}
 
@@ -157,7 +157,7 @@ func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Part
 	found := s.sortSleepers(&route, asleep, listed)
 	s.hasQueue = len(found.queued) > 0
 	slices.SortFunc(found.queued, func(a, b sleeper) int {
-		return cmp.Or(a.value.Asleep.Since.Compare(b.value.Asleep.Since), compareNames(a.Key, b.Key))
+		return cmp.Or(cmp.Compare(a.value.Asleep.ListedAt, b.value.Asleep.ListedAt), compareNames(a.Key, b.Key))
 	})
 	if err := s.wake(ctx, found.changed, slices.Concat(found.queued, found.outdated, s.checkRecords(ctx, found.unchecked)), listed, guard); err != nil {
 		return err

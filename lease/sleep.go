@@ -21,6 +21,8 @@ type Sleep struct {
 	// Epoch and Version are those of the checkpoint record.
 	Epoch   uint64 `json:"epoch"`
 	Version uint64 `json:"version"`
+	// ListedAt is a revision that orders the partitions which wait for their turn.
+	ListedAt int64 `json:"listed_at,omitempty"`
 
 	// The other fields are for display, as in PartitionStatus.
 	Since    time.Time `json:"since"`

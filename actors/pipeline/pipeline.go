@@ -75,10 +75,6 @@ var ErrNoCommitter = errors.New("pipeline: the writer is not a TxWriter, PartWri
 // errFinished ends a run with FinishOnly or Until.
 var errFinished = errors.New("pipeline: promises kept")
 
-// growthPoll is how often a source at its end is read again. Discovery finds new
-// partitions at a similar pace.
-const growthPoll = 500 * time.Millisecond
-
 // settleInterval is the shortest time between two calls of the source's Settle.
 const settleInterval = time.Second
 
@@ -387,8 +383,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 				return nil
 			}
 
-			// All partitions poll together, because waking a thread costs more than a poll.
-			_ = wait.Sleep(readCtx, growthPoll-time.Duration(time.Now().UnixNano())%growthPoll)
+			_ = wait.Sleep(readCtx, untilNextPoll())
 		case readCtx.Err() != nil: // handled at the start of the loop
 		default:
 			return r.sendItem(ctx, out, item{err: cause.At(cause.Input, err)})

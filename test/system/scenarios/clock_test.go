@@ -90,6 +90,7 @@ var told = map[string]string{
 	"middleware/internal/edit":       "the dates in records, as data",
 	"middleware/internal/otlp":       "the times of spans, as data",
 	"middleware/internal/registry":   "how long to avoid a registry server that has failed",
+	"actors/pipeline/poll.go":        "when in each half second idle inputs are polled",
 	"lease/leasetest":                "a suite",
 	"checkpoint/storetest":           "a suite",
 }
