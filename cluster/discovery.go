@@ -353,7 +353,7 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 	}
 }
 
-// savePartitions writes new and changed partitions. It deletes partitions of older
+// savePartitions writes new and changed partitions. It dismisses partitions of older
 // generations that the source no longer lists. Other missing partitions stay, because
 // their owners may not have committed all records. It leaves sleepers alone.
 func (d *discovery) savePartitions(ctx context.Context, lister *lister, stored lease.Snapshot, listed map[string]connectors.Partition, guard []lease.Compare) error {

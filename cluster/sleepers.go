@@ -32,7 +32,7 @@ const (
 	retiredAtOnce = 96
 )
 
-// sleepers wakes and retires the sleeping partitions of one lister.
+// sleepers queues the new partitions of one lister, and wakes and retires those that sleep.
 type sleepers struct {
 	*discovery
 	target     target
@@ -43,7 +43,7 @@ type sleepers struct {
 	// turns has the time at which each turn began. There may be up to maxTurns.
 	turns    map[string]time.Time
 	maxTurns int
-	maySleep bool
+	maySleep bool  // the source and all nodes know sleeping partitions
 	listedAt int64 // the revision of the partitions in this round
 	// hasQueue means that new partitions wait for their turn.
 	hasQueue bool
@@ -111,8 +111,8 @@ func (s *sleepers) admit(key string, partition connectors.Partition) *lease.Slee
 	return nil
 }
 
-// dismiss ends a partition that the route no longer has. If it can, it first only stops its run, so that it retires
-// with its history and totals.
+// dismiss returns the write that ends a partition which the route no longer has. If the partition may sleep, the write
+// only stops its run. A later round retires it, which also removes its history and adds up its totals.
 func (s *sleepers) dismiss(key string, partition lease.Partition) lease.Op {
 	if !s.maySleep {
 		return lease.Delete(key)
@@ -143,7 +143,8 @@ func (s *sleepers) review(ctx context.Context, listed map[string]connectors.Part
 	}
 
 	maps.DeleteFunc(s.unchecked, func(key string, _ bool) bool { return !s.isAsleep(key) })
-	if s.hasQueue = false; len(asleep) == 0 {
+	s.hasQueue = false
+	if len(asleep) == 0 {
 		return nil
 	}
 

@@ -157,7 +157,7 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 
 // judgeBeforeLog decides about f while its log has not been claimed. The files may be shifted or compressed meanwhile.
 func (l *RotatedLog) judgeBeforeLog(ctx context.Context, f *os.File, file *logFile, log string) (verdict, error) {
-	// Most numbered files are not logs, so only a few of them pay for the search.
+	// The search loads a record for each index, and most numbered files are not logs. A name without an index has -1.
 	_, index := file.name.splitIndex()
 	if index <= maxWindow || !l.isNew {
 		if result, err := l.judgeByRival(ctx, f, file); result != (verdict{}) || err != nil {

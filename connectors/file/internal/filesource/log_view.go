@@ -91,7 +91,7 @@ func (s *Source) findFile(files []logFile, at logPosition) (*logFile, error) {
 	for _, matches := range []func(*os.File, records.Identity) bool{isSame, s.isCopy, s.isPacked} {
 		for i, file := range files {
 			isFound, err := file.check(func(f *os.File) bool {
-				// An empty file without a commit has only its inode, which any later file may have got. That proves no shape.
+				// An empty file without a commit has only its inode, which a later file may reuse. So it can't prove a new shape.
 				isGuess := at.id.HeadLen == 0 && at.Log.Modified == 0 && !at.Log.hasShape(file.name)
 				return !isGuess && matches(f, at.id) && !file.name.isForeign()
 			})

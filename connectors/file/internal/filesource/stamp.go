@@ -49,6 +49,7 @@ func stampFile(name string) (string, error) {
 		return "", fmt.Errorf("file source: stat %s: %w", name, err)
 	}
 
+	// Each listing stamps all sleepers, which is too often for fmt.
 	stamp := strconv.AppendUint(make([]byte, 0, 72), info.Ino, 16)
 	for _, number := range [...]int64{info.Size, info.Mtim.Nano(), info.Ctim.Nano()} {
 		stamp = strconv.AppendInt(append(stamp, ':'), number, 16)
