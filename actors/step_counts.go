@@ -15,6 +15,8 @@ import (
 // records that it has refused.
 type StepCount struct {
 	In, Out, Refused int64
+	// Returned and Covered are the lease.Counters of a write. They explain why the input has read more than it took.
+	Returned, Covered int64
 	// IsKnown is false for a middleware that sees no messages, such as metrics.
 	IsKnown bool
 }
@@ -73,6 +75,8 @@ func (p *partitionSteps) addTo(sums []StepCount) {
 		if step.stats != nil {
 			counts := step.stats.Counters()
 			out, letters = counts.Written-step.before.Written, counts.DeadLettered-step.before.DeadLettered
+			sum.Returned += counts.Returned - step.before.Returned
+			sum.Covered += counts.Covered - step.before.Covered
 		}
 
 		sum.In, sum.Out, sum.Refused, sum.IsKnown = sum.In+step.In.Load(), sum.Out+out, sum.Refused+refused, step.isCounted

@@ -39,6 +39,10 @@ type Step struct {
 	Out   int64 `json:"out"`
 	// Refused counts the bad records, which became dead letters or were dropped.
 	Refused int64 `json:"refused"`
+	// Returned counts the records that an output had not committed when a run stopped. They are read again.
+	Returned int64 `json:"returned,omitempty"`
+	// Covered counts the records that were read again, and skipped because the output has them.
+	Covered int64 `json:"covered,omitempty"`
 }
 
 // Steps is the answer of GET /v1/routes/{route}/steps, in running order.
@@ -88,7 +92,7 @@ func (s *Server) listSteps(r *http.Request) (any, error) {
 	for _, answer := range answers {
 		if answer.Generation == out.Generation {
 			out.add(lists.Map(answer.Steps, func(step Step) actors.StepCount {
-				return actors.StepCount{In: step.In, Out: step.Out, Refused: step.Refused, IsKnown: step.In >= 0}
+				return actors.StepCount{In: step.In, Out: step.Out, Refused: step.Refused, Returned: step.Returned, Covered: step.Covered, IsKnown: step.In >= 0}
 			}))
 		}
 	}
@@ -109,6 +113,7 @@ func (s *Steps) add(counts []actors.StepCount) {
 	for i, count := range counts {
 		if step := &s.Steps[i]; count.IsKnown {
 			step.In, step.Out, step.Refused = max(0, step.In)+count.In, max(0, step.Out)+count.Out, max(0, step.Refused)+count.Refused
+			step.Returned, step.Covered = step.Returned+count.Returned, step.Covered+count.Covered
 		}
 	}
 }

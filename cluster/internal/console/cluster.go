@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -107,18 +108,16 @@ func newChipList(leases []api.Lease) (list chipList) {
 }
 
 func describeNode(node api.Node) (label, tone string) {
-	switch {
+	switch label = capitalize(node.ShownState(time.Now())); {
 	case node.State == api.NodeGone:
-		return "Down", toneFailed
+		return label, toneFailed
 	case node.Stale:
-		return "Silent", toneWarning
-	case node.State == api.NodeDraining:
-		return "Draining", toneIdle
-	case node.State == api.NodeDrained:
-		return "Drained", toneIdle
+		return label, toneWarning
+	case node.State != api.NodeActive, node.Excluded:
+		return label, toneIdle
 	}
 
-	return "Active", toneOK
+	return label, toneOK
 }
 
 func summarizeNodes(nodes []api.Node) headline {

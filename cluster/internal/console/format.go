@@ -60,6 +60,11 @@ func formatCount[N int | int64](n N, noun string) string {
 	return formatNumber(int64(n)) + " " + inflected
 }
 
+func capitalize(word string) string {
+	first := min(1, len(word))
+	return strings.ToUpper(word[:first]) + word[first:]
+}
+
 func formatRate(perSecond float64) string {
 	if perSecond > 0 && perSecond < 10 {
 		return fmt.Sprintf("%.1f/s", perSecond)

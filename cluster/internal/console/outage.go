@@ -47,7 +47,7 @@ func groupPartitions(leases []api.Lease) (groups []*partitionGroup) {
 		key := [4]string{l.Route, l.Owner, string(l.State), l.Reason}
 		if byKey[key] == nil {
 			byKey[key] = &partitionGroup{Lease: l}
-			byKey[key].Label, byKey[key].Tone = describeState(l.State)
+			byKey[key].Label, byKey[key].Tone = describeLease(l)
 			groups = append(groups, byKey[key])
 		}
 

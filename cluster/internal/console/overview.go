@@ -53,8 +53,8 @@ func showOverview(v *visit) error {
 
 	// The title shows trouble in the browser's tab.
 	title := "Overview"
-	if stopped := countIf(rows, routeRow.IsStopped); stopped > 0 {
-		title = formatCount(stopped, "route") + " stopped"
+	if counts := countTroubles(rows); len(counts) > 0 {
+		title = formatCount(counts[0].Routes, "route") + " " + counts[0].State
 	}
 
 	content.MissingNodes = countIf(nodes.Nodes, isMissing)
@@ -82,29 +82,46 @@ func (v *visit) listRoutes() ([]routeRow, error) {
 	return rows, nil
 }
 
-func summarizeRoutes(rows []routeRow) headline {
-	for _, kind := range []struct {
-		tone, predicate string
-		matches         func(routeRow) bool
-	}{
-		{toneFailed, "stopped", routeRow.IsStopped},
-		{toneWarning, "degraded", func(row routeRow) bool { return row.Trouble != nil }},
-	} {
-		var since time.Time
-		for _, row := range rows {
-			if kind.matches(row) && !row.Trouble.Since.IsZero() && (since.IsZero() || row.Trouble.Since.Before(since)) {
-				since = row.Trouble.Since
-			}
+func countTroubles(rows []routeRow) []api.StateCount {
+	return api.CountTroubles(lists.Map(rows, func(row routeRow) api.Route { return row.Route }))
+}
+
+// summarizeTroubles counts each route with trouble, so that worse ones don't hide it.
+func summarizeTroubles(rows []routeRow, counts []api.StateCount) headline {
+	summary := headline{Tone: toneWarning, Text: shareOf(counts[0].Routes, len(rows), "is", "are") + " " + counts[0].State}
+	for _, row := range rows {
+		if row.IsStopped() {
+			summary.Tone = toneFailed
 		}
 
-		switch n := countIf(rows, kind.matches); {
-		case n == 1 && !since.IsZero():
-			return headline{kind.tone, shareOf(n, len(rows), "has", "have") + " been " + kind.predicate, since}
-		case n > 1 && !since.IsZero():
-			return headline{kind.tone, shareOf(n, len(rows), "is", "are") + " " + kind.predicate + ", the first", since}
-		case n > 0:
-			return headline{Tone: kind.tone, Text: shareOf(n, len(rows), "is", "are") + " " + kind.predicate}
+		if row.Trouble != nil && !row.Trouble.Since.IsZero() && (summary.Since.IsZero() || row.Trouble.Since.Before(summary.Since)) {
+			summary.Since = row.Trouble.Since
 		}
+	}
+
+	for i, count := range counts[1:] {
+		separator := ", "
+		if i == len(counts)-2 {
+			separator = " and "
+		}
+
+		summary.Text += separator + formatNumber(int64(count.Routes)) + " " + count.State
+	}
+
+	switch {
+	case summary.Since.IsZero():
+	case len(counts) == 1 && counts[0].Routes == 1:
+		summary.Text = shareOf(1, len(rows), "has", "have") + " been " + counts[0].State
+	default:
+		summary.Text += ", the first"
+	}
+
+	return summary
+}
+
+func summarizeRoutes(rows []routeRow) headline {
+	if counts := countTroubles(rows); len(counts) > 0 {
+		return summarizeTroubles(rows, counts)
 	}
 
 	for _, kind := range []struct {
@@ -124,8 +141,8 @@ func summarizeRoutes(rows []routeRow) headline {
 }
 
 func summarizeHealthyRoutes(rows []routeRow) headline {
-	running := countIf(rows, func(row routeRow) bool { return row.State == lease.StateRunning })
-	done := countIf(rows, func(row routeRow) bool { return row.State == lease.StateDone })
+	running := countIf(rows, func(row routeRow) bool { return row.ShownState() == string(lease.StateRunning) })
+	done := countIf(rows, func(row routeRow) bool { return row.ShownState() == string(lease.StateDone) })
 
 	text := shareOf(running+done, len(rows), "is", "are")
 	switch {
@@ -134,9 +151,9 @@ func summarizeHealthyRoutes(rows []routeRow) headline {
 	case done == 0:
 		text += " running"
 	case running == 0:
-		text += " up to date"
+		text += " done"
 	default:
-		text += " running or up to date"
+		text += " running or done"
 	}
 
 	if running+done < len(rows) {

@@ -24,6 +24,8 @@ type routePage struct {
 	Steps api.Steps
 	// Most is the highest count of a step, which fills its bar.
 	Most int64
+	// Returned and Covered are the highest counts of an output, since outputs get the same records again.
+	Returned, Covered int64
 	// Versions starts with the current one.
 	Versions []api.RouteVersion
 	Sync     api.SyncProgress
@@ -67,6 +69,7 @@ func showRoute(v *visit) error {
 	slices.Reverse(content.Versions)
 	for _, step := range content.Steps.Steps {
 		content.Most = max(content.Most, step.In, step.Out)
+		content.Returned, content.Covered = max(content.Returned, step.Returned), max(content.Covered, step.Covered)
 	}
 
 	v.render(page{Template: "route", Title: name, Section: "overview", Refresh: refresh, Content: content})

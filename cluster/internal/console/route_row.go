@@ -26,13 +26,7 @@ type waitingLetters struct {
 }
 
 func newRouteRow(route api.Route, letters api.WaitingLetters) routeRow {
-	// A route that follows a file is done after each of its writes.
-	if route.State == lease.StateDone && route.Rate > 0 {
-		route.State = lease.StateRunning
-	}
-
-	row := routeRow{Route: route}
-	row.Label, row.Tone = describeState(route.State)
+	row := routeRow{Route: route, Label: capitalize(route.ShownState()), Tone: toneOf(route.State)}
 
 	counted, isCounted := letters.Routes[route.Name]
 	if route.DeadLettered > 0 && (!isCounted || counted.Error != "") {
@@ -48,11 +42,9 @@ func newRouteRow(route api.Route, letters api.WaitingLetters) routeRow {
 
 	switch {
 	case row.IsStopped():
-		row.Label, row.Tone = "Stopped", toneFailed
-	case route.Trouble != nil:
-		row.Label, row.Tone = "Degraded", toneWarning
-	case row.Tone == toneOK && route.Fields != nil:
-		row.Label, row.Tone = "Warning", toneWarning
+		row.Tone = toneFailed
+	case route.Trouble != nil, row.Tone == toneOK && route.Fields != nil:
+		row.Tone = toneWarning
 	}
 
 	return row
@@ -90,40 +82,27 @@ func (r routeRow) CatchUp() string {
 	return unknown
 }
 
-// describeState returns the label and the tone of a state.
-func describeState(state lease.State) (label, tone string) {
+func toneOf(state lease.State) string {
 	switch state {
-	case lease.StateRunning:
-		return "Running", toneOK
-	case lease.StateDone:
-		return "Up to date", toneOK
-	case lease.StatePaused:
-		return "Paused", toneIdle
-	case lease.StateDraining:
-		return "Handing off", toneIdle
-	case lease.StateAcquiring, lease.StateClaiming, lease.StateOpening:
-		return "Starting", toneIdle
-	case lease.StateUnassigned:
-		return "Waiting", toneIdle
-	case lease.StateSuspended:
-		return "Suspended", toneWarning
-	case lease.StateWedged:
-		return "Stuck", toneFailed
-	case lease.StateQuarantined:
-		return "Stopped", toneFailed
+	case lease.StateRunning, lease.StateDone:
+		return toneOK
+	case lease.StatePaused, lease.StateDraining, lease.StateAcquiring, lease.StateClaiming, lease.StateOpening, lease.StateUnassigned:
+		return toneIdle
+	case lease.StateWedged, lease.StateQuarantined:
+		return toneFailed
 	}
 
-	return string(state), toneWarning
+	return toneWarning
 }
 
-// describeLease is describeState for a partition.
+// describeLease returns the label and the tone of a partition's state.
 func describeLease(l api.Lease) (label, tone string) {
-	switch label, tone = describeState(l.State); {
+	switch label = capitalize(l.ShownState()); {
 	case l.Stale:
-		return "Silent", toneWarning
-	case l.Broken && tone != toneFailed:
-		return "Failing", toneFailed
+		return label, toneWarning
+	case l.Broken && l.State != lease.StateSuspended:
+		return label, toneFailed
 	}
 
-	return label, tone
+	return label, toneOf(l.State)
 }

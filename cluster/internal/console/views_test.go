@@ -16,8 +16,9 @@ var night = time.Date(2026, 1, 1, 2, 14, 0, 0, time.UTC)
 func TestTheHeadlineNamesTheWorstState(t *testing.T) {
 	t.Parallel()
 	running, paused := routeRow{Route: api.Route{State: lease.StateRunning}}, routeRow{Route: api.Route{State: lease.StatePaused}}
+	blocked := routeRow{Route: api.Route{State: lease.StateQuarantined, Trouble: &api.Trouble{}}} // its other partitions flow
 	troubled := func(isStopped bool, since time.Time) routeRow {
-		return routeRow{Route: api.Route{Trouble: &api.Trouble{Stopped: isStopped, Since: since}}}
+		return routeRow{Route: api.Route{State: lease.StateRunning, Trouble: &api.Trouble{Stopped: isStopped, Since: since}}}
 	}
 
 	for _, test := range []struct {
@@ -25,17 +26,33 @@ func TestTheHeadlineNamesTheWorstState(t *testing.T) {
 		want headline
 	}{
 		{[]routeRow{running, running}, headline{Tone: toneOK, Text: "All 2 routes are running"}},
-		{[]routeRow{running, {Route: api.Route{State: lease.StateDone}}}, headline{Tone: toneOK, Text: "All 2 routes are running or up to date"}},
+		{[]routeRow{running, {Route: api.Route{State: lease.StateDone}}}, headline{Tone: toneOK, Text: "All 2 routes are running or done"}},
 		{[]routeRow{running, paused}, headline{Tone: toneOK, Text: "1 of 2 routes is running, and none is broken"}},
 		{[]routeRow{paused}, headline{Tone: toneIdle, Text: "No route is running, and none is broken"}},
 		{[]routeRow{running, {Letters: waitingLetters{Count: 2}}}, headline{Tone: toneWarning, Text: "Nothing is stopped, but 1 of 2 routes has dead letters"}},
 		{[]routeRow{troubled(false, time.Time{})}, headline{Tone: toneWarning, Text: "The route is degraded"}},
-		{[]routeRow{troubled(false, night.Add(-time.Hour)), troubled(true, night)}, headline{toneFailed, "1 of 2 routes has been stopped", night}},
-		{[]routeRow{troubled(true, night.Add(time.Hour)), troubled(true, night), running}, headline{toneFailed, "2 of 3 routes are stopped, the first", night}},
+		{[]routeRow{running, troubled(true, night)}, headline{toneFailed, "1 of 2 routes has been failing", night}},
+		{[]routeRow{troubled(false, night), troubled(true, night.Add(time.Hour))}, headline{toneFailed, "1 of 2 routes is failing and 1 degraded, the first", night}},
+		{[]routeRow{troubled(false, night), blocked, troubled(true, night), blocked}, headline{toneFailed, "2 of 4 routes are quarantined, 1 failing and 1 degraded, the first", night}},
+		{[]routeRow{troubled(true, night.Add(time.Hour)), troubled(true, night), running}, headline{toneFailed, "2 of 3 routes are failing, the first", night}},
 	} {
 		if got := summarizeRoutes(test.rows); got != test.want {
 			t.Errorf("got %+v, want %+v", got, test.want)
 		}
+	}
+}
+
+func TestStatesHaveTheWordsOfTheCommandLine(t *testing.T) {
+	t.Parallel()
+	for _, state := range []lease.State{lease.StateDone, lease.StateOpening, lease.StateDraining, lease.StateUnassigned, lease.StateWedged, lease.StateQuarantined} {
+		label, _ := describeLease(api.Lease{State: state})
+		if row := newRouteRow(api.Route{State: state}, api.WaitingLetters{}); !strings.EqualFold(label, string(state)) || row.Label != label {
+			t.Errorf("%s is %q for a partition and %q for a route", state, label, row.Label)
+		}
+	}
+
+	if label, tone := describeNode(api.Node{State: api.NodeGone}); label != "Gone" || tone != toneFailed {
+		t.Errorf("a node that is gone is %s and %s", label, tone)
 	}
 }
 

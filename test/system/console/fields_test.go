@@ -54,10 +54,11 @@ func TestDroppedAndMissingFieldsShowEverywhereUntilTheyAreFixed(t *testing.T) {
 	b := openConsole(t, node.Fleet)
 	for name, path := range map[string]string{"fields-overview": "/", "fields-route": "/routes/orders"} {
 		b.open(path)
-		for _, want := range append(findings, "file → PostgreSQL", "Warning") {
+		for _, want := range append(findings, "file → PostgreSQL") {
 			b.await("main", want)
 		}
 
+		b.await(".corner .state.warning, h1 .state.warning", "Running|Done")
 		if warned := b.count("#health .warning"); path != "/" && warned != 3 {
 			t.Errorf("%d checks warn, want those of steps, output and guarantee", warned)
 		}

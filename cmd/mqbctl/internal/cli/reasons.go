@@ -10,18 +10,6 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
-// StaleState is shown for a node that has stopped reporting, and for its partitions.
-const StaleState = "stale"
-
-// ShownState hides a state that may no longer be true.
-func ShownState(state lease.State, isStale bool) string {
-	if isStale {
-		return StaleState
-	}
-
-	return string(state)
-}
-
 // FailureTimes says how long something has failed, and when it is tried again. Each time may be zero.
 func FailureTimes(since, next, now time.Time) string {
 	if now.IsZero() {
@@ -56,7 +44,7 @@ func PrintReasons(w io.Writer, leases []api.Lease, now time.Time) {
 			continue
 		}
 
-		g := group{l.Route, ShownState(l.State, l.Stale), l.Reason}
+		g := group{l.Route, l.ShownState(), l.Reason}
 		if members[g] == nil {
 			order = append(order, g)
 		}

@@ -74,7 +74,7 @@ func LeasesTable(w io.Writer, v api.Leases, now time.Time) {
 		}
 
 		rows = append(rows, []string{
-			l.Route, l.Partition, l.Owner, epoch, cli.ShownState(l.State, l.Stale), l.Position, cli.FormatLag(l.Lag, l.LagInBytes), cli.FormatDelay(l.Lag, l.LagSeconds), l.Guarantee,
+			l.Route, l.Partition, l.Owner, epoch, l.ShownState(), l.Position, cli.FormatLag(l.Lag, l.LagInBytes), cli.FormatDelay(l.Lag, l.LagSeconds), l.Guarantee,
 			cli.FormatAge(cmp.Or(l.FailingSince, l.Since), now), formatStatusAge(l.Freshness), formatLoad(l.Load),
 		})
 		for _, leg := range l.Legs {
@@ -171,7 +171,7 @@ func RoutesTable(w io.Writer, routes []api.Route) {
 	rows := make([][]string, 0, len(routes))
 	for _, r := range routes {
 		rows = append(rows, []string{
-			r.Name, r.Input, r.Output, fmt.Sprint(r.Generation), cli.ShownState(r.State, r.Stale),
+			r.Name, r.Input, r.Output, fmt.Sprint(r.Generation), r.ShownState(),
 			fmt.Sprintf("%d/%d", r.Owned, r.Partitions), fmt.Sprint(r.Written), cli.FormatLag(r.Lag, r.LagInBytes), cli.FormatDelay(r.Lag, r.LagSeconds), r.Guarantee,
 		})
 	}
@@ -181,6 +181,7 @@ func RoutesTable(w io.Writer, routes []api.Route) {
 		fmt.Fprintln(w, "\nno routes yet: add them with mqbctl apply FILE")
 	}
 
+	printHeadline(w, routes)
 	for _, r := range routes {
 		printTrouble(w, r, time.Now())
 		for _, warning := range r.Warnings() {
@@ -223,7 +224,7 @@ func NodesTable(w io.Writer, v api.Nodes, now time.Time) {
 		}
 
 		rows = append(rows, []string{
-			n.Name, n.Address, nodeState(n, now), fmt.Sprint(n.Partitions), strings.Join(roles, ","), n.Version, cli.FormatAge(n.Started, now), strings.Join(labels, ","),
+			n.Name, n.Address, n.ShownState(now), fmt.Sprint(n.Partitions), strings.Join(roles, ","), n.Version, cli.FormatAge(n.Started, now), strings.Join(labels, ","),
 			formatStatusAge(n.Freshness), formatCPUs(n.CPUs), formatLoad(n.Load),
 		})
 	}
@@ -234,20 +235,4 @@ func NodesTable(w io.Writer, v api.Nodes, now time.Time) {
 			fmt.Fprintf(w, "\n%s is excluded for %s\n", cli.SafeText(n.Name), cli.SafeText(strings.Join(n.ExcludedRoutes, ", ")))
 		}
 	}
-}
-
-// nodeState returns the state of a node, or why an active one gets no partitions.
-func nodeState(n api.Node, now time.Time) string {
-	switch {
-	case n.Stale:
-		return cli.StaleState
-	case n.State != api.NodeActive:
-		return string(n.State)
-	case n.Excluded:
-		return "excluded"
-	case n.Settles.After(now):
-		return "settling"
-	}
-
-	return string(n.State)
 }

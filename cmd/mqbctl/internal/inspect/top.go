@@ -186,7 +186,7 @@ func TopTable(w io.Writer, top Top, limit int) {
 	share := func(r TopRow) string {
 		switch {
 		case r.Broken > 0:
-			return fmt.Sprintf("%s %d/%d", cli.ShownState(r.State, r.Stale), r.Broken, r.Total)
+			return fmt.Sprintf("%s %d/%d", api.ShownState(r.State, r.Stale, r.Broken > 0), r.Broken, r.Total)
 		case r.Running > 0:
 			return fmt.Sprintf("running %d/%d", r.Running, r.Total)
 		}
@@ -198,7 +198,7 @@ func TopTable(w io.Writer, top Top, limit int) {
 	cli.WriteTable(&b, "NODE STATE READ/S WRITTEN/S LAG BEHIND LOAD", rows(top.Nodes, func(r TopRow) []string { return []string{r.Node, share(r)} }))
 	fmt.Fprintln(&b)
 	cli.WriteTable(&b, "ROUTE PARTITION NODE STATE READ/S WRITTEN/S LAG BEHIND LOAD", rows(top.Partitions, func(r TopRow) []string {
-		return []string{r.Route, r.Partition, r.Node, cli.ShownState(r.State, r.Stale)}
+		return []string{r.Route, r.Partition, r.Node, api.ShownState(r.State, r.Stale, r.Broken > 0)}
 	}))
 	lines := strings.SplitAfter(b.String(), "\n")
 	if limit > 0 && len(lines) > limit {

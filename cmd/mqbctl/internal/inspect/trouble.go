@@ -4,13 +4,23 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/lists"
 )
+
+// printHeadline counts the routes with trouble, as the console does.
+func printHeadline(w io.Writer, routes []api.Route) {
+	counts := lists.Map(api.CountTroubles(routes), func(count api.StateCount) string { return fmt.Sprint(count.Routes, " ", count.State) })
+	if len(counts) > 0 && len(routes) > 1 {
+		fmt.Fprintf(w, "\n%d routes: %s\n", len(routes), cli.SafeText(strings.Join(counts, ", ")))
+	}
+}
 
 // printTrouble prints why a route fails, its error, and the next step. Older nodes send only the error.
 func printTrouble(w io.Writer, r api.Route, now time.Time) {
