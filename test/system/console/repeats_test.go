@@ -15,12 +15,13 @@ import (
 func TestABlockedRouteLooksTheSameEverywhereAndExplainsItsRepeats(t *testing.T) {
 	t.Parallel()
 	node := startNode(t)
-	for name, lines := range map[string]string{"fine": `{"a":1}`, "blocked": `{"a":1}` + "\n" + `{"a":"x"}` + "\n" + `{"a":3}`} {
-		input := fmt.Sprintf("file: {path: %q, format: raw}, steps: [{cast: {a: int}}]", fleettest.Write(t, node.Dir, name+".jsonl", lines+"\n"))
-		node.apply(t, name, input, "null: {}")
+	fleettest.Write(t, node.Dir, "a.jsonl", `{"a":1}`+"\n")
+	fleettest.Write(t, node.Dir, "b.jsonl", `{"a":2}`+"\n"+`{"a":"x"}`+"\n"+`{"a":3}`+"\n")
+	for name, files := range map[string]string{"fine": "/a.jsonl", "blocked": "/*.jsonl"} {
+		node.apply(t, name, fmt.Sprintf("file: {path: %q, format: raw}, steps: [{cast: {a: int}}]", node.Dir+files), "null: {}")
 	}
 
-	node.awaitRoute(t, "blocked", "it has stopped", func(r api.Route) bool { return r.ShownState() == "quarantined" && r.Written == 1 })
+	node.awaitRoute(t, "blocked", "it has stopped", func(r api.Route) bool { return r.ShownState() == "quarantined" && r.Written == 2 })
 	if routes, err := node.Ctl(t.Context(), "routes"); err != nil || !strings.Contains(string(routes), "\n2 routes: 1 quarantined\n") {
 		t.Errorf("%v: %s", err, routes)
 	}
