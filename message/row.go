@@ -47,11 +47,15 @@ const (
 	noteComputedWithout
 	noteLacksBefore
 	noteCleared
+	noteOldDocument
 )
 
-// MaxBefore is the longest old value that Batch.NoteBefore keeps for a column outside the table's key.
+// MaxBefore is the longest old value that a dead letter or an outbox keeps for a column outside the table's key.
 // Outputs need old values only to find a row by their own key, and indexes take no longer values.
 const MaxBefore = 8 << 10
+
+// maxNotedBefore is the longest such value that a batch keeps.
+const maxNotedBefore = 16 << 20
 
 // HasNotes reports whether any of the following methods has something to report.
 func (r Row) HasNotes() bool { return len(r.notes) > 0 }
@@ -78,6 +82,12 @@ func (r Row) Before(column int) (value []byte, ok bool) {
 func (r Row) LacksBefore() bool {
 	_, ok := r.findNote(anyColumn, noteLacksBefore, noteLacksBefore)
 	return ok
+}
+
+// OldDocument returns a document as it was before an update or a delete, as JSON, or nil if the input doesn't know it.
+func (r Row) OldDocument() []byte {
+	document, _ := r.findNote(anyColumn, noteOldDocument, noteOldDocument)
+	return document
 }
 
 // KeyChanged reports whether an update changed the key of the input's table, even if a middleware has
@@ -210,7 +220,7 @@ func (b *Batch) NoteBefore(column int, value []byte) {
 	switch {
 	case slices.Contains(b.Row(len(b.msgs)-1).Table.Key, column):
 		b.addNote(noteKeyBefore, column, value)
-	case len(value) <= MaxBefore:
+	case len(value) <= maxNotedBefore:
 		b.addNote(noteBefore, column, value)
 	default:
 		b.NoteLacksBefore()
@@ -219,6 +229,9 @@ func (b *Batch) NoteBefore(column int, value []byte) {
 
 // NoteLacksBefore says that an old value of the last message is missing.
 func (b *Batch) NoteLacksBefore() { b.addNote(noteLacksBefore, 0, nil) }
+
+// NoteOldDocument sets Row.OldDocument of the last message.
+func (b *Batch) NoteOldDocument(document []byte) { b.addNote(noteOldDocument, 0, document) }
 
 // NoteOriginal keeps fields of the last message in the source's own encoding. See Row.Original.
 func (b *Batch) NoteOriginal(fields []byte) { b.addNote(noteOriginal, 0, fields) }

@@ -120,7 +120,7 @@ func (n *mapNode) addReads(lineage *route.Lineage) {
 	if n.template != nil {
 		for _, token := range n.template.Tokens() {
 			switch {
-			case token.Namespace == "payload" && token.Selector == "", token.Namespace == "message" && token.Selector == "payload":
+			case token.Namespace == "payload" && token.Selector == "", token.Namespace == "message" && (token.Selector == "payload" || token.Selector == "after"):
 				lineage.ReadsAll = true
 			case token.Namespace == "payload":
 				lineage.Reads = append(lineage.Reads, token.FirstMember())

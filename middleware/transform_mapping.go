@@ -457,6 +457,11 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 		return append(dst, n.fallback...), n.fallback != nil
 	}
 
+	if n.template.IsRow() {
+		value, ok := n.template.Value(m.b, m.i, "")
+		return jsontext.AppendCompact(dst, []byte(value.Raw)), ok || value.Exists()
+	}
+
 	text, ok := n.template.Append(m.scratch[:0], m.b, m.i, route.RenderOptions{})
 	m.scratch = text
 	if !ok {

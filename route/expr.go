@@ -123,6 +123,8 @@ type LookupEnv = expr.LookupEnv
 //	${message:id}       the business id (metadata mqb.id), else the one that mqb makes
 //	${message:key}      the key, which may have any bytes
 //	${message:time}     the time that the input knows, in milliseconds since 1970
+//	${message:before}   the known values of a change's old row; ${message:before.a} is one of them
+//	${message:after}    the new row of a change
 //	${message:payload}  the whole payload, which needn't be JSON
 //	${env:NAME}         a variable of this process, read when the template is compiled
 //	${gen:uuid}         a generated value, only with CompileBody

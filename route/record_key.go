@@ -29,7 +29,7 @@ func KeyPartsOf(tokens []Token) (parts []KeyPart) {
 			parts = append(parts, KeyPart{"payload", token.FirstMember()})
 		case token.Namespace == "metadata", token.IsMessageID():
 			parts = append(parts, KeyPart{token.Namespace, token.Selector})
-		case token.Namespace == "message" && token.Selector != "payload":
+		case token.Namespace == "message" && token.Selector != "payload" && token.Selector != "after":
 			parts = append(parts, KeyPart{"metadata", token.String()})
 		case token.Namespace == "message":
 			parts = append(parts, WholePayload())

@@ -16,6 +16,7 @@ type rowDetails struct {
 	Table           json.RawMessage `json:"table,omitempty"`
 	Notes           []columnNote    `json:"notes,omitempty"`
 	KeyChanged      bool            `json:"key_changed,omitempty"`
+	LacksBefore     bool            `json:"lacks_before,omitempty"`
 	Original        []byte          `json:"original,omitempty"`
 	ComputedWithout string          `json:"computed_without,omitempty"`
 }
@@ -127,9 +128,12 @@ func (d *Describer) describeRow(row message.Row) *rowDetails {
 		d.tableJSON, _ = json.Marshal(storedTable{t.System, t.Schema, t.Name, columns, t.Key, storeColumn(t.Rest), t.FullBefore, t.IsPartition})
 	}
 
+	out.LacksBefore = row.LacksBefore()
 	for i := range t.Columns {
 		note := columnNote{Column: i, Unchanged: row.IsUnchanged(i), JSONNull: row.IsJSONNull(i)}
-		if before, ok := row.Before(i); ok {
+		if before, ok := row.Before(i); len(before) > message.MaxBefore && !slices.Contains(t.Key, i) {
+			out.LacksBefore = true
+		} else if ok {
 			note.Before = (*text)(&before)
 		}
 
@@ -224,6 +228,10 @@ func (r *Restorer) restoreRow(batch *message.Batch, row *rowDetails) error {
 
 	if row.KeyChanged {
 		batch.NoteBefore(removed, nil)
+	}
+
+	if row.LacksBefore {
+		batch.NoteLacksBefore()
 	}
 
 	if row.Original != nil {

@@ -167,7 +167,7 @@ func (e *evaluator) asJSON(s *source, b *message.Batch, i int) (value []byte, er
 	case s.expression != nil:
 		e.value, err = s.expression.Append(e.value[:0], b.Payload(i), b, i)
 		return e.value, err
-	case s.copies != nil:
+	case s.copies != nil, s.template.IsRow():
 		copied, _ := s.template.Value(b, i, e.identity)
 		if e.value = append(e.value[:0], copied.Raw...); len(e.value) == 0 {
 			return nil, nil

@@ -141,6 +141,7 @@ func originOf(root ast.Node) Origin {
 	for _, node := range reads {
 		if field, _ := fieldOf(node); !slices.Contains(beginnings, node) {
 			origin.Metadata = append(origin.Metadata, field.key)
+			origin.ReadsAll = origin.ReadsAll || field.key == "${message:after}"
 		}
 	}
 

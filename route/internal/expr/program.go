@@ -284,6 +284,10 @@ func (f programField) value(in evalInput) (any, error) {
 		return parseJSON([]any{r.Raw})
 	}
 
+	if f.token != nil && f.token.IsRow() {
+		return parseJSON([]any{cmp.Or(f.token.rowValue(in.b, in.i).Raw, "null")})
+	}
+
 	if f.key != "" {
 		switch v := f.metaValue(in); v.kind {
 		case isText:

@@ -96,7 +96,8 @@ type Token struct {
 	quoted bool
 
 	path     fieldPath
-	constant string // what an env token was resolved to
+	rowField fieldPath // see IsRow
+	constant string    // what an env token was resolved to
 	generate generator
 }
 
@@ -151,8 +152,10 @@ func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
 	case "payload":
 		token.path, err = parseSelector(token.Selector)
 	case "message":
-		if !slices.Contains([]string{"id", "key", "time", "payload"}, token.Selector) {
-			err = errors.New("a message has only an id, a key, a time and a payload")
+		if token.IsRow() {
+			err = token.compileRowField()
+		} else if !slices.Contains([]string{"id", "key", "time", "payload"}, token.Selector) {
+			err = errors.New("a message has only an id, a key, a time and a payload, and a change has before and after")
 		}
 	case "env":
 		var isSet bool
@@ -222,6 +225,9 @@ func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (
 		case t.isTime():
 			millis, ok := b.Time(i)
 			return gjson.Result{Type: gjson.Number, Num: float64(millis), Raw: strconv.FormatInt(millis, 10)}, ok
+		case t.IsRow():
+			v = t.rowValue(b, i)
+			return v, v.Type != gjson.Null
 		case !t.IsMessageID():
 			return gjson.Result{Type: gjson.String, Str: stringView(b.Payload(i))}, true
 		}
