@@ -19,7 +19,9 @@ type decoder struct {
 	isRaw bool
 	// keepsOriginals: an output can store the types that JSON loses.
 	keepsOriginals bool
-	original       []byte
+	hasPreImages   bool
+
+	original, oldDocument []byte
 }
 
 func (s *source) newDecoder() *decoder {
@@ -30,7 +32,7 @@ func (s *source) newDecoder() *decoder {
 			Key:     []int{0},
 			Rest:    &message.Column{Spelling: message.SpellingExtendedJSON, Nullable: true},
 		},
-		isRaw: s.config.Format == formatRaw,
+		isRaw: s.config.Format == formatRaw, hasPreImages: s.config.PreImages,
 		keepsOriginals: slices.ContainsFunc(s.spec.Outputs(), func(leg route.OutputLeg) bool {
 			_, isMongoDB := leg.Endpoint.Config.(*Config)
 			return isMongoDB
@@ -58,6 +60,25 @@ func (d *decoder) appendMessage(batch *message.Batch, doc bson.Raw, op message.O
 	batch.Describe(d.table, op)
 	if d.keepsOriginals {
 		d.noteOriginal(batch, doc)
+	}
+}
+
+// describeChange gives the last message the time of its change, and the old document if the server has sent it.
+func (d *decoder) describeChange(batch *message.Batch, change bson.Raw) {
+	millis, ok := change.Lookup("wallTime").DateTimeOK()
+	if !ok { // before MongoDB 6
+		millis = int64(timeOf(change).T) * 1000
+	}
+
+	batch.SetTime(millis)
+
+	if !d.hasPreImages || batch.Row(batch.Len()-1).Table == nil {
+		return
+	}
+
+	if old := change.Lookup("fullDocumentBeforeChange"); old.Type == bson.TypeEmbeddedDocument {
+		d.oldDocument = appendJSON(d.oldDocument[:0], old)
+		batch.NoteOldDocument(d.oldDocument)
 	}
 }
 

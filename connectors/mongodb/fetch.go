@@ -264,6 +264,10 @@ func (f *fetcher) follow(ctx context.Context) error {
 		o.SetStartAtOperationTime(&f.start)
 	}
 
+	if f.source.config.PreImages {
+		o.SetFullDocumentBeforeChange(options.WhenAvailable)
+	}
+
 	// With the changed fields beside the document, a change may be too large for the server to send.
 	stages := mongo.Pipeline{{{Key: "$unset", Value: "updateDescription"}}}
 	if f.found.collation != nil && len(f.at.Views) > 1 {

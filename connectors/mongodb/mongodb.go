@@ -38,6 +38,7 @@ type Config struct {
 	MaxRate         route.Bytes   `yaml:"max_rate" min:"1" doc:"Input, with capture_all and snapshot: the most bytes that the copy reads in a second, such as 20MB. Each of the partitions gets an equal share. Changes are not limited."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" default:"100" min:"1ms" doc:"Input, with consumer: how often to look for new documents."`
 	SourceMetadata  bool          `yaml:"source_metadata" default:"false" doc:"Input, except with consumer: add the metadata mqb.src.mongodb_namespace and mqb.src.mongodb_document_id, the _id as JSON. Changes also get mqb.src.mongodb_cluster_time, mqb.src.mongodb_ordinal and mqb.src.mongodb_resume_token."`
+	PreImages       bool          `yaml:"pre_images" default:"false" doc:"Input, with changes: also read the old document of an update or a delete, for ${message:before}. It needs MongoDB 6, and changeStreamPreAndPostImages on the collection. The old and the new document must have less than 16 MB together."`
 	CursorID        string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
 
 	Format        string        `yaml:"format" default:"normal" enum:"normal|json|text|raw" doc:"Output: what a document looks like. raw: the payload itself, which must be a JSON object. json, text and normal: {_id, payload, metadata, created_at}, where the payload is a JSON value, text or binary. A payload that does not fit is stored like normal. Input: with raw, only documents with a binary payload are unwrapped."`
@@ -86,6 +87,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	_, err := dial.Hosts(c.URL)
 	refuse(err != nil, "url", "is not a list of hosts", "mongodb://host:27017")
 	refuse(c.SourceMetadata && (side == route.Output || c.isQueue()), "source_metadata", "needs an input with a position", "use it with capture_all, capture_new or snapshot")
+	refuse(c.PreImages && (side == route.Output || c.isQueue() || c.Consume == consumeSnapshot), "pre_images", "needs an input of changes", "use it with capture_all or capture_new")
 	refuse(c.MaxRate > 0 && (side == route.Output || c.isQueue() || c.Consume == consumeNew), "max_rate", "limits only a copy", "use it in an input with capture_all or snapshot")
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
 	if c.hasIDTemplate() {

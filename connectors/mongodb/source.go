@@ -401,6 +401,10 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc, chan
 	}
 
 	r.decoder.appendMessage(batch, doc, op, number)
+	if change != nil {
+		r.decoder.describeChange(batch, change)
+	}
+
 	batch.AddText("mongodb.operation", operation)
 	batch.AddMeta(metaDocumentID, idText(id))
 	changes.AddVersion(batch, version)

@@ -13,7 +13,7 @@ import (
 
 // handleEntry follows the transactions. Changes of our tables become pending.
 func (r *reader) handleEntry(ctx context.Context, entry *capture.Entry) error {
-	r.transaction.mark = entry.Mark
+	r.transaction.mark, r.transaction.time = entry.Mark, entry.CommitMillis
 
 	switch entry.Kind {
 	case capture.EntryBegin:

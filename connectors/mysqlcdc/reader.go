@@ -55,6 +55,7 @@ type transaction struct {
 	isOpen  bool
 	gtid    binlog.GTID
 	mark    binlog.Mark
+	time    int64  // of its commit, in milliseconds since 1970
 	text    string // of gtid, once it is needed
 	number  int64  // lowest number of its changes
 	changes int64  // received so far
@@ -375,6 +376,7 @@ func (r *reader) addMetadata(batch *message.Batch, operation string, row, before
 		}
 	}
 
+	batch.SetTime(r.transaction.time)
 	batch.AddText("mysql.gtid", r.transaction.text)
 	changes.AddVersion(batch, r.lastVersion()+1+offset)
 	if r.config.SourceMetadata {

@@ -170,6 +170,7 @@ func (r *reader) addMetadata(batch *message.Batch, relation *relation, operation
 	r.Adder.AddMetadata(batch, relation.change(operation, &r.scratch))
 	r.KeyChanges.Label(batch, half)
 	relation.addNotes(batch, &r.scratch)
+	batch.SetTime(r.transaction.time)
 	batch.AddMeta("postgres.lsn", r.transaction.lsnText)
 	changes.AddVersion(batch, r.transaction.version-width+1+offset)
 	if r.config.SourceMetadata {

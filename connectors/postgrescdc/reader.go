@@ -69,6 +69,7 @@ type transaction struct {
 	isOpen  bool
 	lsn     capture.LSN // of its commit
 	lsnText []byte
+	time    int64 // of its commit, in milliseconds since 1970
 	changes int64 // received so far
 	skip    int64 // the changes that an earlier run has read
 	version int64 // of the last change that was received
@@ -207,6 +208,8 @@ func (r *reader) handleEntry(entry *capture.Entry) {
 
 func (r *reader) begin(entry *capture.Entry) {
 	r.transaction = transaction{isOpen: true, lsn: entry.Commit, lsnText: capture.AppendLSN(r.transaction.lsnText[:0], entry.Commit), version: r.next.version}
+	r.transaction.time = entry.CommitMillis()
+
 	switch {
 	case entry.Commit < r.next.lsn:
 		r.transaction.skip = math.MaxInt64

@@ -93,7 +93,7 @@ func (d *Decoder) Decode(out, in *message.Batch, i int) error {
 	}
 
 	out.SetKey(in.Key(i))
-	out.CopyTime(in, i)
+	out.SetTime(change.commitMillis())
 	copyMetadata(out, in, i)
 	addSourceMetadata(out, table.described)
 	return nil

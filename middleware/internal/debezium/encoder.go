@@ -195,12 +195,14 @@ func (e *Encoder) readCells() error {
 // appendUpdate appends an update, or a delete and a create if it has changed the key.
 func (e *Encoder) appendUpdate(out *message.Batch) (err error) {
 	table, isKeyChanged := e.row.Table, false
+	hasOldRow := table.FullBefore && !e.row.LacksBefore()
+
 	e.oldCells = append(e.oldCells[:0], e.cells...)
 	for i := range e.oldCells {
 		isKey := slices.Contains(table.Key, i)
 		if old, isChanged := e.row.Before(i); isChanged {
 			e.oldCells[i], isKeyChanged = cell{text: old}, isKeyChanged || isKey
-		} else if !isKey && !table.FullBefore {
+		} else if !isKey && !hasOldRow {
 			e.oldCells[i] = cell{}
 		}
 	}
@@ -208,7 +210,7 @@ func (e *Encoder) appendUpdate(out *message.Batch) (err error) {
 	switch {
 	case !isKeyChanged && e.row.KeyChanged():
 		return errors.New("the update changed the key, but a middleware has changed or removed a column of it (only copy and rename the columns of the key)")
-	case !isKeyChanged && table.FullBefore:
+	case !isKeyChanged && hasOldRow:
 		return e.appendEvent(out, message.OpUpdate, e.key, e.oldCells, e.cells)
 	case !isKeyChanged:
 		return e.appendEvent(out, message.OpUpdate, e.key, nil, e.cells)
@@ -396,9 +398,15 @@ func (e *Encoder) appendPlaceholder(dst []byte, i int) ([]byte, error) {
 		"(set REPLICA IDENTITY FULL on the table, or send null with on_inexact: round)", e.row.Table.Columns[i].Name)
 }
 
-// appendSource appends where the change comes from. Inputs don't report the time of the commit.
+// appendSource appends where the change comes from.
 func (e *Encoder) appendSource(dst []byte, op message.Op) []byte {
-	dst = append(append(append(dst, '{'), e.plan.sourceName...), e.times...)
+	dst = append(append(dst, '{'), e.plan.sourceName...)
+	if millis, ok := e.in.Time(e.index); ok && op != message.OpRead {
+		dst = appendTimes(dst, time.UnixMilli(millis))
+	} else { // a copied row has no commit
+		dst = append(dst, e.times...)
+	}
+
 	dst = append(strconv.AppendBool(append(dst, `,"snapshot":"`...), op == message.OpRead), `","sequence":null`...)
 	dst = append(dst, e.plan.sourceTable...)
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -15,7 +16,7 @@ type event struct {
 	op                    message.Op
 
 	// These are from its source.
-	connector, database, schemaName, table []byte
+	connector, database, schemaName, table, time []byte
 }
 
 // unwrapper separates the schema of a message from its payload.
@@ -116,8 +117,19 @@ func (e *event) readSource(source []byte) {
 			e.schemaName = members.Value
 		case "table":
 			e.table = members.Value
+		case "ts_ms":
+			e.time = members.Value
 		}
 	}
+}
+
+// commitMillis returns source.ts_ms, or -1 if the event has none. Debezium has 0 in some snapshots of MySQL.
+func (e *event) commitMillis() int64 {
+	if millis, err := strconv.ParseInt(view(e.time), 10, 64); err == nil && millis > 0 {
+		return millis
+	}
+
+	return -1
 }
 
 func (e *event) readOp(text []byte) error {

@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,10 @@ type Entry struct {
 	Transaction binlog.Begin
 	// Mark is that of the transaction. It may still be zero at EntryBegin.
 	Mark binlog.Mark
-	Rows Rows
+	// CommitMillis is the time of its commit, since 1970. Only MySQL 8 logs more than the second, and the time on the
+	// first server if this one is a replica.
+	CommitMillis int64
+	Rows         Rows
 	// Statement has folded names of tables. Query is its text in UTF-8.
 	Statement   binlog.Statement
 	Query       string
@@ -104,11 +108,14 @@ func (d *decoder) decode(ctx context.Context, event *replication.BinlogEvent) (E
 		d.format, d.parser = event.RawData, nil
 		clear(d.maps) // the server may have restarted, and renumbered its tables
 	case *replication.MariadbGTIDEvent:
+		d.entry.CommitMillis = int64(event.Header.Timestamp) * 1000
 		return d.begin(binlog.BeginOfMariaDB(sent)), nil
 	case *replication.GTIDEvent:
 		if event.Header.EventType == replication.ANONYMOUS_GTID_EVENT {
 			return EntryNone, d.refuse("a transaction has no GTID", "set gtid_mode = ON")
 		}
+
+		d.entry.CommitMillis = cmp.Or(int64(sent.OriginalCommitTimestamp/1000), int64(event.Header.Timestamp)*1000)
 
 		return d.begin(binlog.BeginOfMySQL(sent)), nil
 	case *replication.GtidTaggedLogEvent:

@@ -193,6 +193,12 @@ func (d *Decoder) readChange(op message.Op, data []byte) error {
 	return entry.readRows(data[changeSize:])
 }
 
+// CommitMillis returns Time in milliseconds since 1970.
+func (e *Entry) CommitMillis() int64 {
+	const year2000 = 946_684_800_000_000
+	return (e.Time + year2000) / 1000
+}
+
 func (e *Entry) noteChange() { e.Changed = Transaction{e.Commit, e.Transaction, e.Time} }
 
 func (e *Entry) readRows(data []byte) (err error) {
