@@ -29,6 +29,7 @@ import (
 //	route.ScalarConfig         config        accepts a single value
 //	route.KeyNoter             config        tells written keys from defaults
 //	route.EmptyKeyNoter        config        tells empty keys from missing ones
+//	route.EndpointImplier      config        lets a URL stand for an endpoint
 //	route.FileChecker          config        checks the files that a step names
 //	route.FirstDefaultsKeeper  config        keeps the defaults of the first release
 //

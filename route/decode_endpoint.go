@@ -304,6 +304,10 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 		d.fail(e.value, path, "must be a mapping, not "+e.value.kind.String(), "")
 	}
 
+	if implier, ok := config.(EndpointImplier); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
+		d.implyEndpoints(implier, e, path)
+	}
+
 	// Check rules across fields only if each field is valid.
 	if val, ok := config.(Validator); ok && len(d.errs) == before && !d.lacksVariable(e.value) {
 		for _, err := range val.Validate(side) {
