@@ -8,8 +8,8 @@
 // The key steps is middlewares in reverse. The dialect lists them from the outside in, but people read
 // from the top. Stored hashes use the dialect's order, so a route can switch.
 //
-// A secret by reference can't be a host or a whole URL. These decide what a position means, and a secret
-// can change without an apply.
+// A secret by reference can't be a host or a whole URL, unless its field has the tag reference. These often decide
+// what a position means, and a secret can change without an apply.
 package route
 
 import "time"

@@ -109,6 +109,8 @@ type decoder struct {
 	keptDefaults     []string
 	// isStored: the text is that of a route which was accepted earlier.
 	isStored bool
+	// side is that of the endpoint or middleware that is being decoded.
+	side Side
 	// dlqDepth counts the dlqs that are being decoded.
 	dlqDepth int
 }
@@ -541,6 +543,10 @@ func (d *decoder) liftCheckpointStore(route, input *node) {
 		}
 
 		own := e.value.takeEntry("checkpoint_store")
+		if read := e.value.findEntry("read"); own == nil && read != nil { // the dialect has it there for paged inputs
+			own = read.value.takeEntry("checkpoint_store")
+		}
+
 		if own == nil || own.value.kind == nullNode {
 			continue
 		}

@@ -247,6 +247,10 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	before := len(d.errs)
 	v := reflect.ValueOf(config).Elem()
 	SetDefaults(config)
+
+	defer func(outer Side) { d.side = outer }(d.side)
+	d.side = side
+
 	if _, scalar := config.(ScalarConfig); !scalar {
 		d.parseStructured(e.value)
 	}

@@ -26,6 +26,7 @@ import (
 //	          it must not be empty
 //	secret    "true": the value is masked wherever a route is shown, as is each Secret;
 //	          "false": it has names of fields, so a word such as password masks nothing
+//	reference "true": a URL, any part of which may be a reference to a secret; "output": only on an output
 //	short     "true": the first field of a config may stand for all of it, see decodeShort
 //	scalar    "true": a list that may be written as its only entry
 //	commas    "true": a text with commas that may be written as a list
@@ -50,6 +51,7 @@ type field struct {
 	min, max    string
 	names       string
 	template    string
+	reference   string
 }
 
 var (
@@ -97,6 +99,7 @@ func readFields(t reflect.Type) []field {
 			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true" || holdsSecret(f.Type), scalar: f.Tag.Get("scalar") == "true",
 			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"), template: f.Tag.Get("template"),
 			public: f.Tag.Get("secret") == "false", short: f.Tag.Get("short") == "true", commas: f.Tag.Get("commas") == "true",
+			reference: f.Tag.Get("reference"),
 		}
 		if e := f.Tag.Get("enum"); e != "" {
 			x.enum = strings.Split(e, "|")
@@ -203,7 +206,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		}
 
 		before := len(d.errs)
-		e.value.secret = f.secret
+		e.value.secret, e.value.isSecretURL = f.secret, f.reference == "true" || f.reference == string(Output) && d.side == Output
 		d.decodeValue(e.value, v.FieldByIndex(f.index), joinPath(path, e.key), e.key)
 		if f.public {
 			e.value.unmask()

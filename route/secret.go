@@ -70,6 +70,7 @@ func (s *Spec) MaskSecrets(text string, more ...Secret) string {
 
 	if s.secrets != nil {
 		secrets = append(secrets, secretsOf(s.secrets.values)...)
+		secrets = append(secrets, s.secrets.secretsInURLs()...)
 	}
 
 	var spellings []string

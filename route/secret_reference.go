@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,8 +14,8 @@ import (
 // A route can name a secret instead of containing it: ${secret:file:PATH} or ${secret:env:NAME}.
 // The stored route keeps the reference, and the node reads the value when it opens the route.
 //
-// A reference is only allowed where Masked hides the value. So the value can't change a fingerprint,
-// a position or a guarantee, and a route can be checked on a machine that doesn't have the secret.
+// A reference is only allowed where Masked hides the value, and in the URLs of secret_url.go. So the value can't
+// change a fingerprint or a guarantee, and a route can be checked on a machine that doesn't have the secret.
 
 // secretPattern matches a reference and its escaped form. ${secret:-text} is a variable with a default.
 var secretPattern = regexp.MustCompile(`\$?\$\{secret:[^-}][^}]*\}`)
@@ -98,20 +97,24 @@ func (d *decoder) fillSecrets(n *node, path, key string) string {
 			return ""
 		}
 
+		if d.secrets = append(d.secrets, reference); n.isSecretURL {
+			text.WriteString(d.valueInURL(reference, text.String()))
+			continue
+		}
+
 		value, isRead := d.secretValues[reference]
 		if !isRead {
 			value = reference.placeholder()
 		}
 
 		if strings.Contains(text.String(), "://") && (n.secret || isURLKey(key)) {
-			value = strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
+			value = escapeInQuery(value)
 		} else if !n.secret {
 			d.fail(n, path, misplacedSecret, misplacedSecretHint)
 			return ""
 		}
 
 		text.WriteString(value)
-		d.secrets = append(d.secrets, reference)
 		if !isRead {
 			placeholders = append(placeholders, value)
 		}

@@ -28,6 +28,10 @@ func (e *Endpoint) TargetFingerprint() string {
 		}
 
 		value := field.String()
+		if written, ok := e.textWithReferences(name); ok {
+			value = written
+		}
+
 		if strings.Contains(value, "://") {
 			value, _, _ = strings.Cut(MaskURL(value), "?")
 		}

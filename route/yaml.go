@@ -59,6 +59,8 @@ type node struct {
 	secret bool
 	// isFilled means that the text refers to secrets, and that its field got their values.
 	isFilled bool
+	// isSecretURL means that its field takes references for any part of a URL.
+	isSecretURL bool
 	// isStepList tells the steps or middlewares of an endpoint from a column or a header with such a name.
 	isStepList bool
 
