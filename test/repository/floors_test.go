@@ -16,7 +16,7 @@ import (
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
 	{"access", "auth", "cause", "cgroup", "codec", "combine", "cpu", "durable", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "testkit", "version", "wait", "wording"},
-	{"fault", "message"},
+	{"fault", "message", "throttle"},
 	{"removal", "route"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},

@@ -1,0 +1,161 @@
+// Package throttle lets a run wait for a service that is busy, and shows that the run is held back.
+//
+// A connector marks the error of a busy service. Whoever knows which requests have failed sends only those again,
+// after Waiter.Wait. If the run ended instead, the next one would also repeat the accepted requests after them.
+package throttle
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wait"
+)
+
+const (
+	// The pause doubles between these bounds, unless the service asks for a longer one.
+	firstPause, longestPause = 100 * time.Millisecond, 10 * time.Second
+	// shownFor is how long a run counts as held back after its last pause.
+	shownFor    = 5 * time.Second
+	logInterval = time.Minute
+)
+
+type busyError struct{ error }
+
+func (e busyError) Unwrap() error { return e.error }
+
+// Mark says that a service is busy, and has not applied the request. The class of err must be connection.
+func Mark(err error) error { return busyError{err} }
+
+// MarkStatus marks the error of an HTTP status if that asks for fewer requests. pause is its Retry-After.
+func MarkStatus(err error, status int, pause time.Duration) error {
+	if status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable || status == http.StatusForbidden && pause > 0 {
+		return Mark(err)
+	}
+
+	return err
+}
+
+// IsBusy reports whether an error is marked.
+func IsBusy(err error) bool {
+	_, ok := errors.AsType[busyError](err)
+	return ok
+}
+
+// Gauge knows what has held a partition back lately. It is safe for concurrent use.
+type Gauge struct {
+	mu       sync.Mutex
+	by       cause.Cause
+	until    time.Time
+	loggedAt map[cause.Cause]time.Time
+}
+
+// Cause returns what holds the partition back, or a zero Cause.
+func (g *Gauge) Cause() cause.Cause {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	if time.Now().After(g.until) {
+		return cause.Cause{}
+	}
+
+	return g.by
+}
+
+// Note says that the partition pauses. It returns true once a minute, when that is worth a line in the log.
+func (g *Gauge) Note(by cause.Cause, pause time.Duration) (isNews bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	now := time.Now()
+	if until := now.Add(pause + shownFor); until.After(g.until) {
+		g.by, g.until = by, until
+	}
+
+	if now.Sub(g.loggedAt[by]) < logInterval {
+		return false
+	}
+
+	if g.loggedAt == nil {
+		g.loggedAt = map[cause.Cause]time.Time{}
+	}
+
+	g.loggedAt[by] = now
+
+	return true
+}
+
+// Run is what the components of a run find in their context. Outside a run, such as in a preview, nobody waits.
+type Run struct {
+	Gauge *Gauge
+	Log   *slog.Logger
+	// Limit is how long a service may take nothing. 0 means no limit.
+	Limit time.Duration
+	// HasCallers means that clients wait for the records. They learn at once that a service is busy.
+	HasCallers bool
+	// Drain ends all waits, so that they don't delay a stop or a hand-off.
+	Drain <-chan struct{}
+}
+
+type runKey struct{}
+
+// WithRun returns the context of a run.
+func WithRun(ctx context.Context, run *Run) context.Context {
+	return context.WithValue(ctx, runKey{}, run)
+}
+
+// RunOf returns the Run of a context, or nil.
+func RunOf(ctx context.Context) *Run {
+	run, _ := ctx.Value(runKey{}).(*Run)
+	return run
+}
+
+// Waiter paces the attempts of one call.
+type Waiter struct {
+	// Side and Leg name the service in the status.
+	Side cause.Side
+	Leg  string
+
+	since time.Time
+	pause time.Duration
+}
+
+// Reset notes that the service has taken something.
+func (w *Waiter) Reset() { w.since, w.pause = time.Time{}, 0 }
+
+// Wait pauses after the error of a busy service, and reports whether to try again. It returns false for all other errors.
+func (w *Waiter) Wait(ctx context.Context, err error) bool {
+	run := RunOf(ctx)
+	if run == nil || run.HasCallers || !IsBusy(err) {
+		return false
+	}
+
+	w.since, w.pause = cmp.Or(w.since, time.Now()), min(max(2*w.pause, firstPause), longestPause)
+	pause := max(w.pause/2+rand.N(w.pause/2), fault.PauseOf(err)) // #nosec G404 -- it only keeps partitions apart
+
+	if run.Limit > 0 && time.Since(w.since)+pause > run.Limit {
+		return false
+	}
+
+	if run.Gauge.Note(cause.Cause{Kind: cause.Throttled, Side: w.Side, Leg: w.Leg}, pause) {
+		run.Log.Warn("the service is busy, so the route slows down", "pause", pause.Round(time.Millisecond), "error", err)
+	}
+
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+
+	select {
+	case <-timer.C:
+	case <-run.Drain:
+	case <-ctx.Done():
+	}
+
+	return ctx.Err() == nil && !wait.IsClosed(run.Drain)
+}
