@@ -16,7 +16,9 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -119,16 +121,16 @@ func (s *sink) unavailable(verdict verdict, a *answer, cause error) error {
 		cause = fmt.Errorf("%w (check the credentials and their rights)", cause)
 	}
 
-	return connectors.Unavailable(s.wrap(cause), a.pause)
+	return connectors.Unavailable(throttle.MarkStatus(s.wrap(cause), a.status, a.pause), a.pause)
 }
 
 // callError classifies the error of a call that has no answer.
-func (s *sink) callError(operation string, err error) error {
+func (s *connection) callError(operation string, err error) error {
 	if errors.Is(err, context.Canceled) {
 		return err
 	}
 
-	wrapped := s.wrap(fmt.Errorf("%s: %w", operation, err))
+	wrapped := s.wrap(fmt.Errorf("%s: %w", operation, fault.Reword(err, s.mask)))
 	switch {
 	case access.IsDenied(err), connectors.Classify(err) == connectors.ClassPermanent:
 		return connectors.Permanent(wrapped, "")
@@ -144,10 +146,12 @@ func (s *sink) dataError(err error) error {
 	return &connectors.Error{Class: connectors.ClassData, Err: s.wrap(err)}
 }
 
-func (s *sink) wrap(err error) error { return fmt.Errorf("route %s: %s: %w", s.spec.Name, s.name, err) }
+func (s *connection) wrap(err error) error {
+	return fmt.Errorf("route %s: %s: %w", s.spec.Name, s.name, err)
+}
 
 // describe quotes the status and the beginning of the body.
-func (s *sink) describe(a *answer) error {
+func (s *connection) describe(a *answer) error {
 	text := fmt.Sprintf("the service answered %d %s", a.status, http.StatusText(a.status))
 	if excerpt := s.excerpt(string(a.body[:min(len(a.body), route.MaskedAnswerBytes)])); excerpt != "" {
 		text += ": " + excerpt
@@ -156,8 +160,12 @@ func (s *sink) describe(a *answer) error {
 	return cause.Mark(errors.New(text), cause.OfStatus(a.status, "path or index"))
 }
 
+func (s *connection) mask(text string) string {
+	return s.spec.MaskText(text, append([]route.Secret{s.login.Token()}, s.secrets...)...)
+}
+
 // excerpt returns the beginning of a text from the service on one line, without secrets.
-func (s *sink) excerpt(text string) string {
-	masked := s.spec.MaskText(text[:min(len(text), route.MaskedAnswerBytes)], s.secrets...)
+func (s *connection) excerpt(text string) string {
+	masked := s.mask(text[:min(len(text), route.MaskedAnswerBytes)])
 	return strings.Join(strings.FieldsFunc(s.spec.Excerpt([]byte(masked)), func(r rune) bool { return r <= ' ' }), " ")
 }

@@ -1,5 +1,5 @@
 // Package httpbulk is the "http_bulk" endpoint: services that take many JSON documents in one HTTP
-// request, mainly search engines. The endpoints "elasticsearch", "meilisearch", "qdrant" and
+// request, mainly search engines, and APIs that list them page by page. The endpoints "elasticsearch", "meilisearch", "qdrant" and
 // "typesense" are the same with the requests filled in.
 package httpbulk
 
@@ -14,15 +14,17 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/dial/httplogin"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL     string            `yaml:"url" names:"nothing" required:"true" doc:"The URL of the service. Request paths are appended to it. A user and password in it are sent with basic authentication."`
+	URL     string            `yaml:"url" names:"nothing" reference:"true" required:"true" doc:"The URL of the service. Request paths are appended to it. A user and password in it are sent with basic authentication. It may be a reference to a secret, or have one. An input adds its query to each request."`
 	Headers map[string]string `yaml:"headers" secret:"true" doc:"Headers of each request, for example Authorization."`
 	Auth    Auth              `yaml:"auth" doc:"Credentials that headers can't express."`
 
+	Read         *Read       `yaml:"read" doc:"Input: the request that reads a page of records."`
 	Upsert       *Upsert     `yaml:"upsert" doc:"The request that writes documents."`
 	Delete       *Delete     `yaml:"delete" doc:"The request that deletes documents."`
 	Query        *Query      `yaml:"query" doc:"The request for the lookup middleware. Use it instead of upsert and delete."`
@@ -50,27 +52,13 @@ type Config struct {
 }
 
 // Auth configures authentication with the service.
-type Auth struct {
-	OAuth2 *OAuth2 `yaml:"oauth2" doc:"An OAuth2 client (client credentials). Its token is renewed before it expires."`
-	SigV4  *SigV4  `yaml:"aws_sigv4" doc:"AWS Signature Version 4, for example for Amazon OpenSearch."`
-}
+type Auth = httplogin.Auth
 
 // OAuth2 describes a client of an OAuth2 server.
-type OAuth2 struct {
-	TokenURL string `yaml:"token_url" names:"nothing" required:"true" doc:"The URL of the token endpoint."`
-	ClientID string `yaml:"client_id" required:"true" doc:"The id of the client."`
-	Secret   string `yaml:"client_secret" secret:"true" doc:"Its secret."`
-	Scope    string `yaml:"scope" doc:"The scopes to request, separated by spaces."`
-}
+type OAuth2 = httplogin.OAuth2
 
 // SigV4 describes credentials of AWS.
-type SigV4 struct {
-	Region    string `yaml:"region" required:"true" doc:"The region of the service."`
-	Service   string `yaml:"service" required:"true" doc:"The name of the service, such as es, or aoss for OpenSearch Serverless."`
-	AccessKey string `yaml:"access_key" doc:"The id of an access key. By default, credentials come from the environment."`
-	SecretKey string `yaml:"secret_key" secret:"true" doc:"Its secret."`
-	Token     string `yaml:"session_token" secret:"true" doc:"The token of temporary credentials."`
-}
+type SigV4 = httplogin.SigV4
 
 // Upsert is the request that writes documents.
 type Upsert struct {
@@ -128,7 +116,8 @@ type JobResult struct {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "Writes JSON documents to a service that takes many at a time, such as a search engine. For some services there are shorter forms: " +
+	return "The input reads the JSON records of an API page by page, see [Fetch from an API](../../../guides/fetch-api.md).\n\n" +
+		"The output writes JSON documents to a service that takes many at a time, such as a search engine. For some services there are shorter forms: " +
 		"`elasticsearch` (also for OpenSearch), `meilisearch`, `qdrant` and `typesense`.\n\n" +
 		failureSummary + "\n\n" +
 		"An unknown 400, 409, 422 or failed job may blame a document or the service. The request is split, and a record is bad if it fails while others pass, " +
@@ -141,7 +130,7 @@ const failureSummary = "A message whose payload isn't a JSON object is refused, 
 	"If the service is in trouble, the route waits. The changes of each document keep their order. See [search engines](../../../guides/search.md)."
 
 // Validate reports every mistake in the endpoint.
-func (c *Config) Validate(route.Side) (errs []error) {
+func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse := route.NewRefuser(&errs)
 	target, err := httpclient.ParseTarget(c.URL, c.TLS)
 	refuse(err != nil, "url", "is not a URL of a service", "such as https://search.example.com")
@@ -151,8 +140,9 @@ func (c *Config) Validate(route.Side) (errs []error) {
 		refuseTemplates(refuse, "headers."+name, value)
 	}
 
-	refuse(c.Auth.OAuth2 != nil && c.Auth.SigV4 != nil, "auth", "has two kinds of credentials", "keep oauth2 or aws_sigv4")
-	refuse(c.Upsert == nil && c.Query == nil, "upsert", "is missing", "upsert: {path: /documents}")
+	httplogin.Validate(refuse, c.Auth)
+	c.validateSide(refuse, side)
+	refuse(side == route.Output && c.Upsert == nil && c.Query == nil, "upsert", "is missing", "upsert: {path: /documents}")
 	refuse(c.Query != nil && (c.Upsert != nil || c.Delete != nil || c.Operation != ""), "query", "only answers requests and writes nothing", "remove upsert, delete and operation, or use two endpoints")
 	if c.Query != nil {
 		c.Query.validate(refuse)
@@ -207,14 +197,17 @@ func (c *Config) Remarks(route.Side) []string {
 	return remarks
 }
 
-// These are the defaults of delete_values and query.concurrency.
+// These are the defaults of delete_values, query.concurrency and max_request_bytes.
 var defaultDeleteValues = []string{"delete", "d"}
 
-const defaultConcurrency = 8
+const (
+	defaultConcurrency = 8
+	defaultMaxBytes    = 10 << 20
+)
 
 // credentialRemarks lists credentials that others replace. header is the setting that gives the header Authorization.
 func (c *Config) credentialRemarks(header string) (remarks []string) {
-	if c.Auth.isSet() && c.hasAuthorizationHeader() {
+	if httplogin.IsSet(c.Auth) && c.hasAuthorizationHeader() {
 		remarks = append(remarks, header+" has no effect with auth")
 	}
 
@@ -298,7 +291,9 @@ func newType(name string, newConfig func() any, resolve func(config any) *Config
 func Type() connectors.Type {
 	t := newType("http_bulk", func() any { return new(Config) }, func(config any) *Config { return config.(*Config) },
 		`http_bulk: {url: "https://h", upsert: {path: /documents, format: json_array}}`)
-	t.Reserved = []string{"read"}
+	t.Inputs = []route.Example{{YAML: `http_bulk: {url: "https://h", read: {path: /orders, cursor: {link: true}}}`}}
+	t.Source = func(config any) route.SourceCapabilities { return config.(*Config).Read.capabilities() }
+	t.NewSource = newSource
 	t.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 2.19, Meilisearch 1.5, and stand-ins for other services"}
 	return t
 }

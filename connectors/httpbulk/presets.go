@@ -6,12 +6,13 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/dial/httplogin"
 	"github.com/mqbridge/mqb/route"
 )
 
 // service has the keys that the short forms share.
 type service struct {
-	URL            string         `yaml:"url" names:"nothing" required:"true" doc:"The URL of the server. A user and password in it are sent with basic authentication."`
+	URL            string         `yaml:"url" names:"nothing" reference:"true" required:"true" doc:"The URL of the server. A user and password in it are sent with basic authentication."`
 	APIKey         string         `yaml:"api_key" secret:"true" doc:"The key to send with each request."`
 	Operation      string         `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. delete and d delete the document. Set it for the changes of a database, so that updates also keep unchanged large values and follow changed ids."`
 	OnTruncate     string         `yaml:"on_truncate" enum:"fail|delete|ignore" doc:"With operation: what a truncate of the input does. fail: it is a bad record. delete: delete all documents, also those of other writers. ignore: nothing. Unset, it fails, and the route warns of that at its start."`
@@ -25,7 +26,7 @@ type service struct {
 func (s *service) config(name, keyHeader, keyPrefix string) *Config {
 	c := &Config{
 		URL: s.URL, Operation: s.Operation, Compression: s.Compression, RequestTimeout: s.RequestTimeout, TLS: s.TLS,
-		DeleteValues: defaultDeleteValues, MaxBytes: 10 << 20, ConnectTimeout: 10 * time.Second, onTruncate: s.OnTruncate,
+		DeleteValues: defaultDeleteValues, MaxBytes: defaultMaxBytes, ConnectTimeout: 10 * time.Second, onTruncate: s.OnTruncate,
 	}
 	for prefix, scheme := range map[string]string{name + "://": "http://", name + "s://": "https://", name + "+https://": "https://"} {
 		if rest, ok := strings.CutPrefix(s.URL, prefix); ok {
@@ -115,7 +116,7 @@ func (c *Elasticsearch) Validate(route.Side) (errs []error) {
 
 	refuse(c.Password != "" && !hasUser, "password", "needs a user", "set username")
 	refuse(strings.Contains(c.Username, ":"), "username", "has a colon, which basic authentication can't send", "put the password into password")
-	refuse(c.Username+c.Password != "" && (c.APIKey != "" || c.Auth.isSet()), "username", "is a second kind of credentials", "keep username and password, api_key, or auth")
+	refuse(c.Username+c.Password != "" && (c.APIKey != "" || httplogin.IsSet(c.Auth)), "username", "is a second kind of credentials", "keep username and password, api_key, or auth")
 	refuseTemplates(refuse, "username", c.Username)
 
 	return append(errs, validate(c)...)

@@ -116,7 +116,7 @@ var constants = map[string][]string{
 		"cluster/dlq/list.go:maxGroups",
 	},
 	"a preview on a node":      {"cluster/api/preview.go:maxPreviewRecords", "cluster/preview/trace.go:maxValueBytes"},
-	"an answer to `http_bulk`": {"connectors/httpbulk/sink.go:maxAnswerBytes"},
+	"an answer to `http_bulk`": {"connectors/httpbulk/connection.go:maxAnswerBytes"},
 	"a gRPC input":             {"connectors/grpc/server.go:maxConnections", "connectors/grpc/server.go:maxPending"},
 	"SQS and SNS":              {"connectors/aws/encode.go:maxAttributes"},
 	"ZeroMQ":                   {"connectors/zeromq/socket.go:maxPeers", "connectors/zeromq/socket.go:maxTopics", "connectors/zeromq/zmtp.go:maxFrames"},

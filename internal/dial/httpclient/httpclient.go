@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/access"
@@ -68,21 +69,26 @@ func New(s Settings) (*Client, error) {
 	return c, nil
 }
 
-// address returns host and port of the target.
-func (c *Client) address() string {
+// address returns host and port of a URL.
+func address(target *url.URL) string {
 	port := "80"
-	if c.target.Scheme == "https" {
+	if target.Scheme == "https" {
 		port = "443"
 	}
 
-	return net.JoinHostPort(c.target.Hostname(), cmp.Or(c.target.Port(), port))
+	return net.JoinHostPort(target.Hostname(), cmp.Or(target.Port(), port))
+}
+
+// IsSameOrigin reports whether two URLs have the same scheme, host and port.
+func IsSameOrigin(a, b *url.URL) bool {
+	return a.Scheme == b.Scheme && strings.EqualFold(address(a), address(b))
 }
 
 // Check connects, and sends no request.
 func (c *Client) Check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	conn, err := c.DialContext(ctx, "tcp", c.address())
+	conn, err := c.DialContext(ctx, "tcp", address(c.target))
 	if err != nil {
 		return err
 	}

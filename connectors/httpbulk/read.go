@@ -1,0 +1,168 @@
+package httpbulk
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/mqbridge/mqb/route"
+)
+
+const cursorMark, limitMark = "{cursor}", "{limit}"
+
+// Read is the request of an input.
+type Read struct {
+	Path   string `yaml:"path" names:"nothing" required:"true" doc:"Path and query. The cursor replaces {cursor}, and the route's batch_size replaces {limit}. Without {cursor}, link or next_url, there is one page."`
+	Method string `yaml:"method" doc:"The HTTP method. The default is GET, or POST with a body."`
+	Body   string `yaml:"body" doc:"A JSON body. It may have {cursor}, which becomes a JSON value, and {limit}."`
+	Items  string `yaml:"items" doc:"JSON pointer to the array of records. The default is the whole answer."`
+	Cursor Cursor `yaml:"cursor" doc:"Where the next page begins. By default, {cursor} is an offset: the number of records read."`
+	Stream string `yaml:"stream" enum:"sse|ndjson" doc:"Read one long answer instead of pages: server-sent events, or a record in each line."`
+
+	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"1000" min:"1ms" doc:"The pause before asking for new records at the end."`
+	MaxPollingInterval time.Duration `yaml:"max_polling_interval_ms" min:"0ms" doc:"The pause doubles up to this while there are no new records."`
+	CursorID           string        `yaml:"cursor_id" doc:"Accepted for compatibility, without effect: the route keeps the position."`
+}
+
+// Cursor says where the next page begins. At most one of Response, Item, NextURL, Link and Page is set.
+type Cursor struct {
+	Response       string `yaml:"response" doc:"JSON pointer to the next cursor in the answer. null or an empty text ends the list."`
+	EndWhenMissing bool   `yaml:"end_when_missing" doc:"With response: an answer without that field ends the list. Otherwise it is an error."`
+	Item           string `yaml:"item" doc:"JSON pointer to a unique field by which the records are sorted. That of the last record is the cursor."`
+	NextURL        string `yaml:"next_url" names:"nothing" doc:"JSON pointer to the URL of the next page. An answer without one ends the list."`
+	Link           bool   `yaml:"link" doc:"The header Link has the URL of the next page. An answer without one ends the list."`
+	Page           bool   `yaml:"page" doc:"The cursor is the number of the page. An empty page ends the list."`
+	Start          any    `yaml:"start" doc:"The first cursor. The default is 0 for an offset, and 1 for page. Otherwise it is null, and the first request leaves out a parameter whose value is {cursor}."`
+}
+
+// paging is the way in which an input finds its next records. Identities of sources have these names.
+type paging string
+
+const (
+	byOffset   paging = "offset"
+	byPage     paging = "page"
+	byResponse paging = "response"
+	byItem     paging = "item"
+	byURL      paging = "url"
+	byEventID  paging = "event id"
+	unpaged    paging = "single request"
+)
+
+func (r *Read) paging() paging {
+	switch c := r.Cursor; {
+	case c.Link || c.NextURL != "":
+		return byURL
+	case c.Response != "":
+		return byResponse
+	case c.Item != "":
+		return byItem
+	case c.Page:
+		return byPage
+	case r.Stream == "sse":
+		return byEventID
+	case r.Stream == "" && r.has(cursorMark):
+		return byOffset
+	}
+
+	return unpaged
+}
+
+func (r *Read) has(mark string) bool {
+	return strings.Contains(r.Path, mark) || strings.Contains(r.Body, mark)
+}
+
+// start returns the first cursor as JSON, or "" if it has no such form.
+func (r *Read) start() string {
+	if r.Cursor.Start == nil {
+		return cmp.Or(map[paging]string{byOffset: "0", byPage: "1"}[r.paging()], "null")
+	}
+
+	text, _ := json.Marshal(r.Cursor.Start)
+
+	return string(text)
+}
+
+// validateSide refuses the settings of the other side.
+func (c *Config) validateSide(refuse route.Refuser, side route.Side) {
+	if side == route.Output {
+		refuse(c.Read != nil, "read", "is only for an input", "remove it")
+		return
+	}
+
+	for _, key := range []struct {
+		name  string
+		isSet bool
+	}{
+		{"upsert", c.Upsert != nil}, {"delete", c.Delete != nil}, {"query", c.Query != nil}, {"operation", c.Operation != ""},
+		{"bad_record_statuses", c.BadRecordStatuses != nil}, {"max_request_bytes", c.MaxBytes != defaultMaxBytes},
+	} {
+		refuse(key.isSet, key.name, "is only for an output", "remove it")
+	}
+
+	refuse(c.Read == nil, "read", "is missing", "read: {path: /orders, cursor: {link: true}}")
+	if c.Read != nil {
+		refuse(c.Compression != "none" && c.Read.Body == "", "compression", "has no effect without read.body", "remove it")
+		c.Read.validate(refuse)
+	}
+}
+
+func (r *Read) validate(refuse route.Refuser) {
+	c, paging := r.Cursor, r.paging()
+	kinds := slices.DeleteFunc([]bool{c.Response != "", c.Item != "", c.NextURL != "", c.Link, c.Page}, func(isSet bool) bool { return !isSet })
+	_, notCount := strconv.ParseUint(r.start(), 10, 62)
+	sample := strings.NewReplacer(cursorMark, "null", limitMark, "1").Replace(r.Body)
+
+	refuse(!strings.HasPrefix(r.Path, "/"), "read.path", "does not begin with /", "")
+	refuse(strings.Contains(r.Path, "#"), "read.path", "has a #", "write it as %23")
+	refuse(r.Method != "" && !httpguts.ValidHeaderFieldName(r.Method), "read.method", "is not a method", "such as POST")
+	refuse(r.Body != "" && !json.Valid([]byte(sample)), "read.body", "is not JSON", `such as '{"after": {cursor}}'`)
+	refuse(strings.Contains(r.Body, `"`+cursorMark+`"`), "read.body", "has {cursor} in quotes", "remove them: a text gets its own")
+	refuse(len(kinds) > 1, "read.cursor", "has more than one kind", "keep response, item, next_url, link or page")
+	refuse(c.EndWhenMissing && c.Response == "", "read.cursor.end_when_missing", "needs response", "remove it")
+	refuse(r.start() == "", "read.cursor.start", "is not a JSON value", "")
+	refuse((paging == byOffset || paging == byPage) && notCount != nil, "read.cursor.start", "is not a whole number", "for other cursors, set response or item")
+	refuse(paging == byPage && r.has(limitMark), "read", "has {limit}, so another batch_size would move the pages", "write the size of a page as a number")
+
+	switch paging {
+	case byURL, unpaged:
+		refuse(r.has(cursorMark), "read", "has {cursor}, but nothing to put there", "remove it, or set cursor.item")
+		refuse(c.Start != nil, "read.cursor.start", "has no effect without {cursor}", "remove it")
+	case byResponse, byItem, byPage:
+		refuse(!r.has(cursorMark), "read", "has no {cursor} in path or body, so each page would be the first", "such as path: /orders?after={cursor}")
+	case byOffset, byEventID:
+	}
+
+	if r.Stream != "" {
+		refuse(len(kinds) > 0 && paging != byItem, "read.cursor", "is for pages", "a stream takes only item and start")
+		refuse(r.Items != "" || r.has(limitMark), "read.stream", "has no pages", "remove items and {limit}")
+	}
+}
+
+// conditions say what must hold so that each record is read once. No API promises that, and mqb can't check it.
+var conditions = map[paging]string{
+	byOffset:   "records are only added at the end of the list (otherwise offsets move, and records are skipped or repeated)",
+	byPage:     "the list doesn't change while it is read (otherwise pages move, and records are skipped or repeated)",
+	byResponse: "the API's cursors skip nothing and don't expire, and a page doesn't change (otherwise a restart may repeat or miss its records)",
+	byItem:     "the records are sorted by cursor.item, which is unique, and none appears later with a lower value (otherwise records are skipped)",
+	byURL:      "the API's links skip nothing and don't expire, and a page doesn't change (otherwise records may be skipped or repeated)",
+	byEventID:  "each event has an id, and the API resumes after Last-Event-ID (otherwise a new connection skips or repeats events)",
+	unpaged:    "the API gives the same answer after a restart (otherwise all of it is read again)",
+}
+
+// capabilities describes the input. A page may have other records when it is requested again, so they have no identity.
+func (r *Read) capabilities() route.SourceCapabilities {
+	c := route.SourceCapabilities{
+		Resume: route.ResumeAtPosition, Mutable: true, CountsRows: true, Renumbers: true, Changing: true, Previewable: true,
+		Locality: route.Shared, TimeHint: "put the range into read.path", Why: "a page may have other records when it is requested again",
+	}
+	if r != nil {
+		c.EndsItself, c.Condition = r.Stream != "sse", conditions[r.paging()]
+	}
+
+	return c
+}
