@@ -51,12 +51,18 @@ var textDefinitions = []definition{
 		"The values as one text", `concat("no. ", 7)`, `"no. 7"`},
 	{"contains", "text or list, part", function{2, 2, contains},
 		"Whether it has the part or the item", `contains("Ann Lee", "Lee")`, `true`},
+	{"crc32", "value", function{1, 1, checksum},
+		"A checksum of a text, or of another value's JSON, for example to take a sample", `crc32("abc") % 10`, `8`},
 	{"endsWith", "text, end", ofTexts(func(s, part string) any { return strings.HasSuffix(s, part) }),
 		"Whether it ends with the other text", `endsWith("a.csv", ".csv")`, `true`},
 	{"extract", "text, pattern", function{2, 2, extractMatch},
 		"The first match and its groups, or an empty list", `extract("id-42", "id-([0-9]+)")`, `["id-42","42"]`},
 	{"fuzzyMatch", "text or list, text", function{2, 2, fuzzyMatch},
 		"The similarity, from 0 to 1", `fuzzyMatch("Meier", "Meyer")`, `0.8`},
+	{"join", "list, separator", function{2, 2, joinTexts},
+		"The items as one text", `join(["a", 7], ",")`, `"a,7"`},
+	{"left", "text, count", function{2, 2, leftOfText},
+		"At most this many characters from the start; null stays", `left("cafés", 4)`, `"café"`},
 	{"len", "text or list", function{1, 1, lengthOf},
 		"The number of bytes or items", `len("café")`, `5`},
 	{"lower", "text", ofText("lower"),
@@ -73,6 +79,8 @@ var textDefinitions = []definition{
 		"The text without white space at its ends", `trim(" Ann ")`, `"Ann"`},
 	{"upper", "text", ofText("upper"),
 		"The text in upper case", `upper("straße")`, `"STRASSE"`},
+	{"urlQuery", "text", function{1, 1, parseURLQuery},
+		"The parameters of a URL's query, with the first value of each name", `urlQuery("q=two+dogs&n=3")`, `{"n":"3","q":"two dogs"}`},
 }
 
 var numberDefinitions = []definition{

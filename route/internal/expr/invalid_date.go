@@ -18,8 +18,10 @@ func usedDepth(name string) int {
 	switch name {
 	case "d", "method", "object", "assign", "value", "optional":
 		return 0
-	case "min", "max", "contains", "in", "fuzzyMatch":
+	case "min", "max", "contains", "in", "fuzzyMatch", "join":
 		return 2
+	case "crc32":
+		return maxNesting
 	}
 
 	return 1
