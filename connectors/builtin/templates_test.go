@@ -24,7 +24,7 @@ var takesTemplates = map[string]string{
 	"http":              "custom_headers headers url",
 	"http_bulk":         "operation query.request upsert.action upsert.document",
 	"ibmmq":             "headers queue topic",
-	"kafka":             "headers partition_key topic",
+	"kafka":             "headers partition_by partition_key topic",
 	"meilisearch":       "index operation",
 	"mongodb":           "aggregate_query collection find id_field receive_query",
 	"mqtt":              "headers topic",

@@ -54,8 +54,9 @@ func hasInternalPrefix(name []byte) bool { return len(name)-len(bytes.TrimLeft(n
 // templates are the settings of an output that may differ by message.
 type templates struct {
 	// topic and key are nil unless topic and partition_key have tokens.
-	topic, key *destination.Template
-	headers    *destination.Headers
+	topic, key  *destination.Template
+	partitionBy *destination.Template
+	headers     *destination.Headers
 }
 
 func (c *Config) compileTemplates() (t templates, errs []error) {
@@ -72,6 +73,9 @@ func (c *Config) compileTemplates() (t templates, errs []error) {
 	t.key = compile("partition_key", c.PartitionKey, destination.Rule{MayBeEmpty: true})
 
 	var err error
+	t.partitionBy, err = c.compilePartitionBy()
+	errs = append(errs, err)
+
 	t.headers, err = destination.CompileHeaders(c.Headers)
 	return t, withoutNil(append(errs, err))
 }

@@ -57,6 +57,7 @@ type Config struct {
 	ConsumerOptions [][2]string `yaml:"consumer_options" names:"options" doc:"Inputs: a list of [name, value] pairs with the names of librdkafka: auto.offset.reset, isolation.level, security.protocol, sasl.*, ssl.*. An identity provider also takes sasl.oauthbearer.scope, sasl.oauthbearer.extensions (such as logicalCluster=lkc-1,identityPoolId=pool-1) and https.ca.location."`
 
 	PartitionKey    string                 `yaml:"partition_key" template:"true" doc:"Outputs: the record key: the name of a metadata field, or a template such as ${payload:customer}. A message without a value of the template is bad. The default is the original key of the message, else its id, or no key with faithful_copy."`
+	PartitionBy     string                 `yaml:"partition_by" template:"true" doc:"Outputs: a template that chooses the partition in place of the key, such as ${payload:customer}. Records with the same text share a partition, and keep their keys. A message without a value is bad, and so is a tombstone if the template reads the payload. The records of a key stay in order only while their text stays the same. Not with faithful_copy."`
 	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Outputs: headers to set, by name. A value may be a template such as ${payload:tenant}. It replaces metadata with the same name."`
 	MaxDestinations int                    `yaml:"max_destinations" min:"0" default:"1000" doc:"Outputs: the number of topics that a template may choose on one node. A message for one more is bad. 0 means no limit. With like_source, the default is no limit."`
 	CreateTopic     *bool                  `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it, but a message is bad if a template has chosen the topic and other topics exist."`
@@ -165,6 +166,7 @@ func (c *Config) keysOfOtherSide(side route.Side) (keys []string) {
 	}
 
 	add("partition_key", c.PartitionKey != "")
+	add("partition_by", c.PartitionBy != "")
 	add("create_topic", !c.createsTopic())
 	add("partitions", c.Partitions != nil)
 	add("transactions", c.Transactions)

@@ -76,6 +76,10 @@ func (w *writer) makeRecord(r *kgo.Record, b *message.Batch, m int) (err error) 
 		return err
 	}
 
+	if err := w.choosePartition(r, b, m); err != nil {
+		return err
+	}
+
 	r.Topic, err = w.recordTopic(b, m)
 	return err
 }

@@ -125,7 +125,7 @@ func (s *sink) partitioner() kgo.Partitioner {
 		byKey = kgo.StickyKeyPartitioner(nil)
 	}
 
-	if s.isFaithful {
+	if s.isFaithful || s.partitionBy != nil {
 		return copyPartitioner{byKey}
 	}
 
