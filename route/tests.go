@@ -3,6 +3,7 @@ package route
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/lists"
@@ -35,6 +36,8 @@ type Sample struct {
 	// Key is nil if the test doesn't name it.
 	Key      *string
 	Metadata map[string]string
+	// Time is in milliseconds since 1970, or nil.
+	Time *int64
 }
 
 // CellReporter is the config of an input that may read cells, which are texts without a type.
@@ -132,9 +135,9 @@ func (d *decoder) decodeSamples(n *node, path string) []Sample {
 	return lists.Map(d.testList(n, path), func(item *node) Sample { return d.decodeSample(item, path) })
 }
 
-// decodeSample reads a payload, or a mapping with $payload, $key and $metadata.
+// decodeSample reads a payload, or a mapping with $payload, $key, $metadata and $time.
 func (d *decoder) decodeSample(n *node, path string) Sample {
-	if cmp.Or(n.findEntry("$payload"), n.findEntry("$key"), n.findEntry("$metadata")) == nil {
+	if cmp.Or(n.findEntry("$payload"), n.findEntry("$key"), n.findEntry("$metadata"), n.findEntry("$time")) == nil {
 		return Sample{Payload: n.orderedValue()}
 	}
 
@@ -149,12 +152,26 @@ func (d *decoder) decodeSample(n *node, path string) Sample {
 			for _, pair := range d.requireKind(e.value, field, mappingNode).entries {
 				sample.Metadata[pair.key] = d.testText(pair.value, joinPath(field, pair.key))
 			}
+		case "$time":
+			sample.Time = d.sampleTime(e.value, field)
 		default:
-			d.failTestKey(e, path, "$payload", "$key", "$metadata")
+			d.failTestKey(e, path, "$payload", "$key", "$metadata", "$time")
 		}
 	}
 
 	return sample
+}
+
+func (d *decoder) sampleTime(n *node, path string) *int64 {
+	millis, err := strconv.ParseInt(d.testText(n, path), 10, 64)
+	switch {
+	case strings.Contains(path, "].expect"):
+		d.fail(n, path, "only a given record has a time", "remove it")
+	case err != nil || millis < 0:
+		d.fail(n, path, "must be a number of milliseconds since 1970", "$time: 1700000000000")
+	}
+
+	return &millis
 }
 
 func (d *decoder) testText(n *node, path string) string {

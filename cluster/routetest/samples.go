@@ -31,6 +31,10 @@ func newBatch(spec *route.Spec, samples []route.Sample) *message.Batch {
 			batch.SetKey([]byte(*sample.Key))
 		}
 
+		if sample.Time != nil {
+			batch.SetTime(*sample.Time)
+		}
+
 		for _, name := range slices.Sorted(maps.Keys(sample.Metadata)) {
 			batch.AddText(name, sample.Metadata[name])
 		}

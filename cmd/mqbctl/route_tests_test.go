@@ -55,6 +55,8 @@ func TestRouteTestsCompareRecordsWithoutServers(t *testing.T) {
 		{`plain, given: [{id: x}], rejected: [filter]`, 1, "- filter"},
 		{`plain, given: [{$payload: {id: 1}, $key: a}], expect: [{$payload: {id: 1}, $key: b}]`, 1, `the key is "a", not "b"`},
 		{`plain, given: [{$payload: {id: 1}, $metadata: {m: a}}], expect: [{$payload: {id: 1}, $metadata: {m: b}}]`, 1, `m is "a", not "b"`},
+		{`plain, given: [{$payload: {id: 1}, $time: today}], expect: []`, 3, "milliseconds since 1970"},
+		{`plain, given: [{id: 1}], expect: [{$payload: {id: 1}, $time: 5}]`, 3, "only a given record has a time"},
 		{`cells, given: [{id: 10, note: }, {id: 1, note: x}], expect: {large: [{id: "10", note: ""}], small: [{id: "1"}]}`, 0, "ok"},
 		{`cells, given: [{id: 10}], expect: {small: []}`, 1, "output large"},
 		{`cells, given: [{id: 10}], expect: [{id: 10}]`, 3, "(large, small)"},

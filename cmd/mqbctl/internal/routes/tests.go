@@ -33,6 +33,8 @@ With several outputs, write expect: {NAME: [RECORD, …]}. A test also takes:
   skip      steps that don't run, such as lookup
 
 A record is JSON, a text, or {$payload: …, $key: …, $metadata: {…}}.
+A given one may have a $time in milliseconds. A tombstone is
+{$key: …, $metadata: {mqb.kafka.tombstone: "true"}}.
 The exit code is 1 if a test fails, and 3 if the file is invalid or has no tests.`
 
 // TestCommand returns mqbctl test.
