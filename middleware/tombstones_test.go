@@ -93,6 +93,7 @@ var stepOutcomes = map[string]string{
 	`filter: '${message:time} > 5'`:                "same same same",
 	`filter: '${message:key} != "k" and a == 1'`:   "gone bad same",
 	`filter: '${message:key} == "k" and a == 1'`:   "same bad gone",
+	`flatten: {}`:                                  "same bad same",
 	`format_date: {fields: [at], format: unix}`:    "same bad edited",
 	`hash: [a]`:                              "same bad edited",
 	`id: "${message:key}"`:                   "same same same",

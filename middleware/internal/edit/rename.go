@@ -157,7 +157,11 @@ func (n *renamer) describe(l *layout) {
 		l.put(&rename.to, moved)
 	}
 
-	// If a table has both names, only rows that lack one of them pass. Their type could be either.
+	l.dropRepeatedNames()
+}
+
+// dropRepeatedNames removes columns with the same name. Only rows that lack one of them pass, and their type could be either.
+func (l *layout) dropRepeatedNames() {
 	count := map[string]int{}
 	for _, c := range l.columns {
 		count[c.Name]++

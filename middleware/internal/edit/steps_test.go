@@ -263,6 +263,7 @@ var hotSteps = []string{
 	`cast: {id: int, price: decimal}`, `hash: {fields: user.email, key: k}`, `mask: {fields: user.ssn, keep_last: 4}`,
 	`parse_date: {fields: at, format: ["%F", "%d.%m.%Y %R"], timezone: CET}; format_date: {fields: at, format: "%F %T%.3f %z"}`,
 	`set_key: id; set_metadata: {a: "${payload:id}"}; remove_metadata: a*`, `split: {field: items, flatten: true, index: i}`,
+	`flatten: _`,
 }
 
 // runOrders returns a function that sends 100 orders through steps. With a table, they are updates of the key.
