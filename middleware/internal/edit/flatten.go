@@ -24,7 +24,8 @@ func (*flattenConfig) Summary() string {
 		"If two fields get the same name, the record is bad." + seeGuide + "\n\n" +
 		"These stay whole: lists, empty objects, the maps of a schema, the columns of a primary key, and MongoDB's values such as `{\"$date\":…}`. " +
 		"A null struct of Avro, Protobuf or Parquet gives a null for each of its fields. " +
-		"If an output applies database changes, its key can't be a field that this step makes."
+		"If an output applies changes by key, an object in a JSON column is bad, since an update wouldn't clear the fields that it removes. " +
+		"Copy such fields with `set`. Documents straight from MongoDB have no such limit."
 }
 
 func (c *flattenConfig) FromScalar(text string) error {
@@ -74,7 +75,7 @@ type flattener struct {
 
 	limit      int  // for the length of the result
 	isOld      bool // the record has only old values, which no output stores
-	isChange   bool // an output applies the record by its key
+	isMerged   bool // an output keeps the values of the fields that the record, or a later update of it, lacks
 	containers scalar.Converter
 }
 
@@ -86,8 +87,10 @@ func (f *flattener) apply(dst []byte, r *record) (_ []byte, err error) {
 		return dst, jsonfield.NotAnObject(r.payload)
 	}
 
-	start := len(dst)
-	f.limit, f.isChange = start+len(r.payload)+maxRecordGrowth, changes.OpOf(f.path, r.batch, r.index) != message.OpRead
+	start, op := len(dst), changes.OpOf(f.path, r.batch, r.index)
+	f.limit = start + len(r.payload) + maxRecordGrowth
+	f.isMerged = (op == message.OpInsert || op == message.OpUpdate) && r.plan.source.Rest == nil
+
 	if f.isOld = r.isLenient && r.batch.Row(r.index).Op == message.OpRead; !f.isOld {
 		f.names, f.nameBytes = f.names[:0], f.nameBytes[:0]
 	}
@@ -95,7 +98,7 @@ func (f *flattener) apply(dst []byte, r *record) (_ []byte, err error) {
 	for err == nil && members.Next() {
 		f.name = jsontext.AppendUnescaped(f.name[:0], members.Name)
 		if at, ok := r.plan.sourceIndex[string(f.name)]; ok && slices.Contains(r.plan.source.Key, at) {
-			dst, err = f.appendLeaf(dst, members.Value, 0)
+			dst, err = f.appendLeaf(dst, members.Value)
 		} else {
 			dst, err = f.appendField(dst, members.Value, r.columnIn(level{}, view(f.name)), 0)
 		}
@@ -126,7 +129,11 @@ func (f *flattener) appendField(dst, value []byte, column *message.Column, depth
 
 	members, isNested := f.nestedFields(value, column)
 	if !isNested {
-		return f.appendLeaf(dst, value, depth)
+		return f.appendLeaf(dst, value)
+	}
+
+	if f.isMerged && !isStruct(column) {
+		return dst, jsonfield.Error(string(f.name), "has no fixed fields, so the output would keep those that an update removes (copy them with set, and drop it)")
 	}
 
 	for err == nil && members.Next() {
@@ -149,14 +156,9 @@ func (f *flattener) nestedFields(value []byte, column *message.Column) (jsontext
 	return members, isObject && (isStruct(column) || isAnyJSON(column) && first.Next() && !bytes.HasPrefix(first.Name, []byte("$")))
 }
 
-func (f *flattener) appendLeaf(dst, value []byte, depth int) ([]byte, error) {
+func (f *flattener) appendLeaf(dst, value []byte) ([]byte, error) {
 	if len(dst) > f.limit {
 		return dst, errTooLarge
-	}
-
-	// Nothing tells the output the old value of such a key, so an update would leave the old row.
-	if depth > 0 && f.isChange && slices.ContainsFunc(f.path.Key.Fields, func(key string) bool { return changes.SameName(key, view(f.name)) }) {
-		return dst, jsonfield.Error(string(f.name), "is in the output's key (before flatten, copy it with set and drop the nested field)")
 	}
 
 	if !f.isOld {
