@@ -34,6 +34,7 @@ func (r row) route(input, output string) string {
 
 var (
 	settingPattern  = regexp.MustCompile("`[^` ]+: [^`]*`")
+	codeCellPattern = regexp.MustCompile("\\| `[^|]*` \\|\n$")
 	endpointPattern = regexp.MustCompile(`^(input|output): \{(.*)\}$`)
 )
 
@@ -41,7 +42,7 @@ var (
 func parsePage(page string) (map[string]row, error) {
 	rows := map[string]row{}
 	for line := range strings.Lines(page) {
-		if !strings.HasPrefix(line, "|") || !settingPattern.MatchString(line) && !strings.HasSuffix(line, "` |\n") {
+		if !strings.HasPrefix(line, "|") || !settingPattern.MatchString(line) && !codeCellPattern.MatchString(line) {
 			continue
 		}
 

@@ -57,9 +57,7 @@ var sampleCases = map[string]samples{
 	"ConvertCloudEventToSaveableForm": {
 		`{specversion: "1.0", id: e1, source: /shop, type: created, data: {n: 1}}`, `{id: e1, source: /shop, type: created, payload: '{"n":1}'}`,
 	},
-	"EnforceRecordSize": {
-		`{after: {body: 0123456789é_}}, {after: {body: é}}, {after: null}`, `{after: {body: "0123456789"}}, {after: {body: é}}, {after: null}`,
-	},
+	"EnforceRecordSize": {`{body: é123456789abc}, {body: é}, {body: null}`, `{body: é123456789}, {body: é}, {body: null}`},
 	"ExtractChangedRecordState": {
 		update + "," + event("c", "null", ann),
 		`{$payload: ` + update + `, $metadata: {Changed: city}}, {$payload: ` + event("c", "null", ann) + `, $metadata: {Changed: ""}}`,

@@ -88,15 +88,11 @@ var serverCases = map[string]func(t *serverTrial){
 
 		t.runOnTopics(change("insert", `{"_id":"e1","aggregatetype":"order","aggregateid":"42","payload":{"total":5}}`), change("delete", `{"_id":"e1"}`))
 		t.expectTopic("outbox.event.order", `42={"total":5}`)
-
-		var ids []string
-		for _, header := range t.consume("outbox.event.order")[0].Headers {
-			if header.Key == "id" {
-				ids = append(ids, string(header.Value))
-			}
-		}
-
-		t.equal("the header id", ids, "e1")
+		t.expectHeaders("outbox.event.order", "id", "e1")
+	},
+	"ExtractChangedRecordState of a table": func(t *serverTrial) {
+		t.runOnChanges(ordersTable, orderChanges+"INSERT INTO orders VALUES (2, NULL); UPDATE orders SET id = 3, status = 'new'")
+		t.expectHeaders("updates", "Changed", "status", "id,status")
 	},
 	"A predicate on the table": func(t *serverTrial) {
 		t.runOnChanges("CREATE TABLE customers (id int PRIMARY KEY, email text); CREATE TABLE shops (id int PRIMARY KEY, email text)",
@@ -174,6 +170,10 @@ var serverCases = map[string]func(t *serverTrial){
 	"Change retention": func(t *serverTrial) {
 		t.runOnChanges(ordersTable, orderChanges)
 		t.expectQuery("SELECT string_agg(_operation || ' ' || status, ', ' ORDER BY _version) FROM events_orders", "insert new, update paid, delete paid")
+	},
+	"Trigger workflows": func(t *serverTrial) {
+		t.runOnChanges(ordersTable, "INSERT INTO orders VALUES (1, 'new'), (2, NULL), (3, 'paid'); UPDATE orders SET status = 'paid'; UPDATE orders SET id = id + 3; DELETE FROM orders")
+		t.expect("out", paidOrder, `{"id":2,"status":"paid"}`)
 	},
 	"Stream to a webhook": func(t *serverTrial) {
 		t.runOnChanges(ordersTable, orderChanges)
@@ -255,6 +255,20 @@ func (t *serverTrial) consume(topic string) (records []*kgo.Record) {
 func (t *serverTrial) expectTopic(topic string, want ...string) {
 	t.Helper()
 	t.equal(topic, lists.Map(t.consume(topic), func(r *kgo.Record) string { return string(r.Key) + "=" + string(r.Value) }), want...)
+}
+
+func (t *serverTrial) expectHeaders(topic, name string, want ...string) {
+	t.Helper()
+	var got []string
+	for _, r := range t.consume(topic) {
+		for _, header := range r.Headers {
+			if header.Key == name {
+				got = append(got, string(header.Value))
+			}
+		}
+	}
+
+	t.equal("the header "+name, got, want...)
 }
 
 func (t *serverTrial) expectQuery(query string, want ...string) {
