@@ -48,6 +48,7 @@ var otherMeanings = map[string][]string{
 	"cmd/mqbctl/internal/console/relay.go": {"http"},                            // and of the console
 
 	"route/internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
+	"route/internal/expr/":               {"flatten"},                           // and one that the parser knows too
 	"route/capabilities.go":              {"drop", "split"},                     // shapes
 	"middleware/":                        {"drop"},                              // a value of on_error
 	"cluster/catalog/apply.go":           {"keep"},                              // a position
