@@ -42,7 +42,7 @@ func lookupType() connectors.MiddlewareType {
 // LookupConfig configures lookup. Its top-level keys form one entry, which works like those in the list.
 type LookupConfig struct {
 	LookupEntry
-	Entries     []LookupEntry `yaml:"entries" doc:"A list of {from, into, metadata, payload}, to ask several services at the same time."`
+	Entries     []LookupEntry `yaml:"entries" doc:"A list of {from, get, into, metadata, payload, cache}, to ask several services at the same time."`
 	Concurrency int           `yaml:"concurrency" default:"16" min:"1" max:"1000" doc:"Requests in flight, if the service answers one message at a time."`
 
 	entries []*LookupEntry
@@ -50,16 +50,19 @@ type LookupConfig struct {
 
 // LookupEntry is one question.
 type LookupEntry struct {
-	From     *route.Endpoint   `yaml:"from" doc:"An output that answers, such as http, or sqlx with a lookup_query."`
+	From     *route.Endpoint   `yaml:"from" doc:"An output that answers, such as http, redis_keys, or sqlx with a lookup_query."`
+	Get      string            `yaml:"get" template:"true" names:"nothing" doc:"A URL to ask with GET, such as http://users:8080/users/${payload:id}. The request has no body, and none of the record's metadata. With http in from, for example for a login, write only the path."`
 	Into     string            `yaml:"into" doc:"The field for the answer, such as customer or features.user. $ replaces the whole payload."`
 	Metadata map[string]string `yaml:"metadata" template:"true" doc:"Templates for the metadata of the request, for example {http_path: \"/users/${payload:user_id}\"}."`
 	Payload  string            `yaml:"payload" template:"true" doc:"A template for the payload of the request. By default it is the payload of the message. It may have generated values such as ${gen:uuid}, and so may metadata."`
+	Cache    *LookupCache      `yaml:"cache" doc:"Keeps answers in memory, for example {ttl: 5m}."`
 
-	path     payloadPath
-	metadata []metadataTemplate
-	target   lookupTarget
-	payload  *route.Template
-	isJSON   bool // the request is JSON, so values are escaped
+	path         payloadPath
+	metadata     []metadataTemplate
+	target       lookupTarget
+	get, payload *route.Template
+	isJSON       bool // the request is JSON, so values are escaped
+	isImplied    bool // From was made of Get
 }
 
 type metadataTemplate struct {
@@ -70,17 +73,19 @@ type metadataTemplate struct {
 // Summary implements route.Summarizer.
 func (*LookupConfig) Summary() string {
 	return "Asks a service about each message and adds the answer to the payload:\n\n" +
-		"```yaml\nsteps:\n  - lookup:\n      from: {http: {url: \"http://users:8080\"}}\n      metadata: {http_path: \"/users/${payload:user_id}\", http_method: GET}\n      into: user\n```\n\n" +
+		"```yaml\nsteps:\n  - lookup:\n      get: \"http://users:8080/users/${payload:user_id}\"\n      into: user\n```\n\n" +
 		"Services that can do so answer a whole batch with one request. An answer that isn't JSON becomes a string. An empty answer and HTTP status 404 become `null`. " +
 		"The metadata `lookup.found` is then `false`, and otherwise `true`, for example for a `switch`. With several `entries` it is `true` if all of them found something, and each has its own `lookup.<into>.found`.\n\n" +
-		"Values in `http_path` and `http_query` are escaped, so each stays one segment of the path or one value of the query. `${payload:file | raw}` may have several segments. " +
+		"Values in `get`, `http_path` and `http_query` are escaped, so each stays one segment of the path or one value of the query. `${payload:file | raw}` may have several segments. " +
 		"If a segment is missing or empty, no request is sent, and the answer is `null`. A value such as `../settings` makes the record bad.\n\n" +
+		"With `cache`, records with the same key share one request, also within a batch. Errors are never cached. Each node has its own cache, which starts empty. " +
+		"A lookup that may write, such as a POST, can't have one.\n\n" +
 		"If the service is down, overloaded or refuses the credentials, the route waits and tries again. It never skips a message for that. If the service refuses a single message, the route's `on_error` applies."
 }
 
 // Validate checks the configuration.
 func (c *LookupConfig) Validate(route.Side) (errs []error) {
-	if c.From != nil || c.Into != "" {
+	if c.From != nil || c.Into != "" || c.Get != "" || c.Cache != nil {
 		c.entries = append(c.entries, &c.LookupEntry)
 	}
 
@@ -89,7 +94,7 @@ func (c *LookupConfig) Validate(route.Side) (errs []error) {
 	}
 
 	if len(c.entries) == 0 {
-		return []error{&route.ConfigError{Msg: "needs from and into", Hint: `lookup: {from: {http: {url: "http://users:8080"}}, into: user}`}}
+		return []error{&route.ConfigError{Msg: "needs from and into", Hint: `or get and into, as in lookup: {get: "http://users:8080/users/${payload:id}", into: user}`}}
 	}
 
 	for _, entry := range c.entries {
@@ -112,6 +117,12 @@ func (c *LookupConfig) Validate(route.Side) (errs []error) {
 
 func (e *LookupEntry) compile() (err error) {
 	fail := func(field, msg, hint string) error { return &route.ConfigError{Field: field, Msg: msg, Hint: hint} }
+	if e.Get != "" {
+		if err := e.checkGet(); err != nil {
+			return err
+		}
+	}
+
 	switch {
 	case e.From == nil:
 		return fail("from", "is required", "an output that answers, such as http")
@@ -125,14 +136,36 @@ func (e *LookupEntry) compile() (err error) {
 		return fail("from", e.From.Type+" cannot answer a lookup", "use a single endpoint")
 	}
 
+	if service, ok := e.From.Config.(readingService); ok {
+		if err := service.CheckLookup(); err != nil {
+			return fail("from", err.Error(), "")
+		}
+	}
+
 	if e.path, err = parsePayloadPath(e.Into); err != nil {
 		return fail("into", err.Error(), "")
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(e.Metadata)) {
-		value, err := route.CompileBody(e.Metadata[name])
+	if e.get, err = route.CompileBody(e.Get); err != nil {
+		return fail("get", err.Error(), "")
+	}
+
+	if err := e.compileRequest(); err != nil {
+		return err
+	}
+
+	return e.compileCache()
+}
+
+// compileRequest compiles the metadata and the payload of requests.
+func (e *LookupEntry) compileRequest() (err error) {
+	fail := func(field string, err error) error { return &route.ConfigError{Field: field, Msg: err.Error()} }
+
+	metadata := e.requestMetadata()
+	for _, name := range slices.Sorted(maps.Keys(metadata)) {
+		value, err := route.CompileBody(metadata[name])
 		if err != nil {
-			return fail("metadata."+name, err.Error(), "")
+			return fail("metadata."+name, err)
 		}
 
 		if name != metaPath && name != metaQuery {
@@ -140,14 +173,14 @@ func (e *LookupEntry) compile() (err error) {
 		}
 	}
 
-	if e.target, err = compileLookupTarget(e.Metadata); err != nil {
-		return fail("metadata", err.Error(), "")
+	if e.target, err = compileLookupTarget(metadata); err != nil {
+		return fail("metadata", err)
 	}
 
 	if e.Payload != "" {
 		e.isJSON = strings.IndexAny(strings.TrimSpace(e.Payload), "{[") == 0
 		if e.payload, err = route.CompileBody(e.Payload); err != nil {
-			return fail("payload", err.Error(), "")
+			return fail("payload", err)
 		}
 	}
 
@@ -159,6 +192,7 @@ type lookupStage struct {
 	path   *route.ChangePath // nil unless an output applies changes by key
 	config *LookupConfig
 	sinks  []connectors.Sink // of each entry
+	caches []*answerCache    // likewise
 	stop   bool
 	inRows bool // see writesCSV
 }
@@ -173,7 +207,7 @@ func newLookupStage(config any, site connectors.Site) (connectors.Stage, error) 
 			return nil, errors.Join(err, stage.Close())
 		}
 
-		stage.sinks = append(stage.sinks, sink)
+		stage.sinks, stage.caches = append(stage.sinks, sink), append(stage.caches, newAnswerCache(entry.Cache))
 	}
 
 	return stage, nil
@@ -206,7 +240,10 @@ func (s *lookupStage) Open(ctx context.Context, claim connectors.Claim) (connect
 			return nil, errors.Join(err, m.Close())
 		}
 
-		m.questions = append(m.questions, &question{entry: entry, skipsRemovals: skipsRemovals, writer: writer, unfenced: claim.Unfenced, identity: own.Identity(), request: message.NewBatch(), replies: message.NewBatch()})
+		m.questions = append(m.questions, &question{
+			entry: entry, skipsRemovals: skipsRemovals, writer: writer, unfenced: claim.Unfenced, identity: own.Identity(),
+			request: message.NewBatch(), replies: message.NewBatch(), cacheUse: cacheUse{cache: s.caches[i]},
+		})
 	}
 
 	return m, nil
@@ -327,6 +364,7 @@ func (m *lookup) Close() (err error) {
 
 // question asks one service for one worker.
 type question struct {
+	cacheUse
 	unfenced *outage.Calls
 	entry    *LookupEntry
 	writer   connectors.ReplyWriter
@@ -339,7 +377,8 @@ type question struct {
 	answers          []answer // of each message
 	refused          []error  // why the service refused a message
 	text             []byte   // of all answers
-	scratch, path    []byte
+
+	scratch, path, query []byte
 }
 
 type answer struct {
@@ -361,6 +400,7 @@ func (q *question) ask(ctx context.Context, b *message.Batch) error {
 		q.answers[i] = answerNull
 	}
 
+	q.beginCacheUse()
 	if q.buildRequest(b); q.request.Len() == 0 {
 		return nil
 	}
@@ -383,7 +423,13 @@ func (q *question) ask(ctx context.Context, b *message.Batch) error {
 		}
 	}
 
-	return q.readReplies()
+	if err := q.readReplies(); err != nil {
+		return err
+	}
+
+	q.shareAnswers()
+
+	return nil
 }
 
 // isFaultOfMessage reports whether a service refused one message, and not all of them.
@@ -421,39 +467,61 @@ func (q *question) buildRequest(b *message.Batch) {
 			continue
 		}
 
-		ordinal, payload := b.Msg(i).Ordinal, b.Payload(i)
+		if q.query = q.entry.target.appendQuery(q.query[:0], b, i, options); !q.needsRequest(b, i, options) {
+			continue
+		}
+
+		ordinal := b.Msg(i).Ordinal
 		if !rising {
 			ordinal = int64(i)
 		}
 
-		if q.entry.payload != nil {
-			q.scratch, _ = q.entry.payload.Append(q.scratch[:0], b, i, route.RenderOptions{JSON: q.entry.isJSON, ShortNumbers: true, Identity: q.identity})
-			payload = q.scratch
-		}
+		q.addRequest(b, i, ordinal)
+		q.addTemplates(b, i, options)
+	}
+}
 
-		q.request.Append(payload, ordinal, ordinal+1)
+// addRequest adds what the service gets of message i. With get, that is only its id.
+func (q *question) addRequest(b *message.Batch, i int, ordinal int64) {
+	payload, isWhole := b.Payload(i), q.entry.Get == ""
+	if !isWhole {
+		payload = nil
+	} else if q.entry.payload != nil {
+		q.scratch, _ = q.entry.payload.Append(q.scratch[:0], b, i, route.RenderOptions{JSON: q.entry.isJSON, ShortNumbers: true, Identity: q.identity})
+		payload = q.scratch
+	}
+
+	q.request.Append(payload, ordinal, ordinal+1)
+	q.asked = append(q.asked, i)
+
+	if isWhole {
 		q.request.SetKey(b.Key(i))
 		q.request.CopyTime(b, i)
-		q.asked = append(q.asked, i)
-		for j := range b.MetaLen(i) {
-			if name, value := b.MetaAt(i, j); !isRequestTarget(name) {
-				q.request.AddMeta(string(name), value)
-			}
-		}
+	}
 
-		q.addPartID(b, i)
-		for _, field := range q.entry.metadata {
-			q.scratch, _ = field.value.Append(q.scratch[:0], b, i, options)
-			q.request.PutMeta(q.request.Len()-1, field.name, q.scratch)
+	for j := range b.MetaLen(i) {
+		if name, value := b.MetaAt(i, j); isWhole && !isRequestTarget(name) || string(name) == route.MessageIDKey {
+			q.request.AddMeta(string(name), value)
 		}
+	}
 
-		if len(q.path) > 0 {
-			q.request.PutMeta(q.request.Len()-1, metaPath, q.path)
-		}
+	q.addPartID(b, i)
+}
 
-		if q.scratch = q.entry.target.appendQuery(q.scratch[:0], b, i, options); len(q.scratch) > 0 {
-			q.request.PutMeta(q.request.Len()-1, metaQuery, q.scratch)
-		}
+// addTemplates gives the last request the metadata of the entry.
+func (q *question) addTemplates(b *message.Batch, i int, options route.RenderOptions) {
+	last := q.request.Len() - 1
+	for _, field := range q.entry.metadata {
+		q.scratch, _ = field.value.Append(q.scratch[:0], b, i, options)
+		q.request.PutMeta(last, field.name, q.scratch)
+	}
+
+	if len(q.path) > 0 {
+		q.request.PutMeta(last, metaPath, q.path)
+	}
+
+	if len(q.query) > 0 {
+		q.request.PutMeta(last, metaQuery, q.query)
 	}
 }
 
@@ -471,7 +539,7 @@ func (q *question) addPartID(b *message.Batch, i int) {
 // isRequestTarget reports whether metadata describes the target of the incoming request. Such metadata
 // must not choose the target of the lookup.
 func isRequestTarget(name []byte) bool {
-	return string(name) == metaPath || string(name) == "http_method" || string(name) == metaQuery
+	return string(name) == metaPath || string(name) == metaMethod || string(name) == metaQuery
 }
 
 // readReplies finds the answer of each message. Its reply has the same ordinal.

@@ -11,6 +11,10 @@ import (
 func (c *LookupConfig) ComputesFrom() (fields []string) {
 	var tokens []route.Token
 	for _, entry := range c.entries {
+		if entry.get != nil {
+			tokens = append(tokens, entry.get.Tokens()...)
+		}
+
 		if entry.payload != nil {
 			tokens = append(tokens, entry.payload.Tokens()...)
 		}
