@@ -63,6 +63,7 @@ var registry = sync.OnceValue(func() *connectors.Registry {
 			objectstore.Type(),
 			postgrescdc.Type(),
 			reader.Type(),
+			redisstreams.KeysType(),
 			redisstreams.Type(),
 			response.Type(),
 			sequence.Type(),

@@ -32,6 +32,7 @@ var takesTemplates = map[string]string{
 	"openai_chat":       "options prompt system",
 	"openai_embeddings": "input",
 	"qdrant":            "collection operation",
+	"redis_keys":        "key",
 	"redis_streams":     "headers stream",
 	"sqlx":              "after_load before_load insert_query lookup_query select_query table",
 	"static":            "body",

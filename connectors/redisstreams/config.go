@@ -28,26 +28,32 @@ func (c *Config) clientOptions() (rueidis.ClientOption, error) {
 	return options, err
 }
 
-// Validate reports every mistake in the endpoint.
-func (c *Config) Validate(side route.Side) (errs []error) {
-	add := func(err error) {
-		if err != nil {
-			errs = append(errs, err)
-		}
-	}
-
+// validateConnection checks the keys that say how to reach the server. nameKey is the setting that names the data.
+func (c *Config) validateConnection(nameKey string) (errs []error) {
 	options, err := dial.ParseURL(c.URL)
 	if err != nil {
-		add(errors.New("url: not an address such as redis://host:6379/0 (the path is the number of a database; name the stream with the key stream)"))
+		errs = append(errs, fmt.Errorf("url: not an address such as redis://host:6379/0 (the path is the number of a database; name the %s with the key %[1]s)", nameKey))
 	}
 
 	// redis-cli takes a single word as the password. Here it would be a user name, which isn't masked.
 	if options.Username != "" && options.Password == "" && c.Password == "" {
-		add(errors.New("url: has a user but no password (write redis://:PASSWORD@host, or use the key username for a user without one)"))
+		errs = append(errs, errors.New("url: has a user but no password (write redis://:PASSWORD@host, or use the key username for a user without one)"))
 	}
 
 	if (c.SentinelUsername != "" || c.SentinelPassword != "") && c.MasterSet == "" && options.Sentinel.MasterSet == "" {
-		add(errors.New("master_set: missing, but there is a login for Sentinels"))
+		errs = append(errs, errors.New("master_set: missing, but there is a login for Sentinels"))
+	}
+
+	return append(errs, c.TLS.Validate()...)
+}
+
+// Validate reports every mistake in the endpoint.
+func (c *Config) Validate(side route.Side) (errs []error) {
+	errs = c.validateConnection("stream")
+	add := func(err error) {
+		if err != nil {
+			errs = append(errs, err)
+		}
 	}
 
 	if c.NoGroup && (c.Group != "" || c.SubscriberMode) {
@@ -63,7 +69,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		add(c.validateOutput())
 	}
 
-	return append(errs, c.TLS.Validate()...)
+	return errs
 }
 
 func (c *Config) validateInput() error {
@@ -109,6 +115,10 @@ func (c *Config) Remarks(side route.Side) (remarks []string) {
 		remarks = append(remarks, fmt.Sprintf("keys without effect on %s: %s", c.describeMode(side), strings.Join(keys, ", ")))
 	}
 
+	return append(remarks, c.remarkOnParameters()...)
+}
+
+func (c *Config) remarkOnParameters() (remarks []string) {
 	used := []string{"db", "addr", "protocol", "write_timeout", "master_set"}
 	if options, _ := c.clientOptions(); options.Sentinel.MasterSet != "" {
 		used = append(used, "sentinel_username", "sentinel_password")

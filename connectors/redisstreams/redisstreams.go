@@ -1,4 +1,4 @@
-// Package redisstreams is the "redis_streams" endpoint: streams of Redis and Valkey.
+// Package redisstreams has the endpoints for Redis and Valkey: "redis_streams", and "redis_keys", which shares its client.
 //
 // Consumers of a group share the entries of a stream. An entry stays with the group until the
 // output has it (package delivery).
