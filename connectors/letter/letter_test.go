@@ -157,3 +157,18 @@ func FuzzRestore(f *testing.F) {
 		}
 	})
 }
+
+func TestALetterRemembersThatItLacksALongOldValue(t *testing.T) {
+	batch, restored := message.NewBatch(), message.NewBatch()
+	batch.Append([]byte(`{"n":2}`), 0, 1)
+	batch.Describe(&message.Table{FullBefore: true, Columns: []message.Column{{Name: "n"}}}, message.OpUpdate)
+	batch.NoteBefore(0, []byte(strings.Repeat("1", message.MaxBefore+1)))
+
+	if err := new(Restorer).Restore(restored, store(batch), 0); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, isKept := restored.Row(0).Before(0); isKept || !restored.Row(0).LacksBefore() {
+		t.Errorf("the value is kept: %v, and known to be missing: %v", isKept, restored.Row(0).LacksBefore())
+	}
+}

@@ -238,7 +238,35 @@ func describeEvents(events *message.Batch) (texts []string) {
 	return texts
 }
 
+func TestAnEventKeepsTheTimeOfItsCommit(t *testing.T) {
+	const commit = 1709201472123
+
+	in, events, rows := oneMessage("", `{"id":1,"note":"a","data":null}`), message.NewBatch(), message.NewBatch()
+	in.Describe(orders(true), message.OpInsert)
+	in.SetTime(commit)
+
+	if err := NewEncoder(EncoderOptions{Placeholder: placeholder}).Encode(events, in, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	event := events.Payload(0)
+	if !strings.Contains(string(event), `"ts_ms":1709201472123,"ts_us":1709201472123000,`) || string(member(event, "ts_ms")) == fmt.Sprint(commit) {
+		t.Errorf("only the source must have the time of the commit: %s", event)
+	}
+
+	events.SetTime(5) // that of the record in Kafka
+	if err := NewDecoder(DecoderOptions{Placeholder: placeholder}).Decode(rows, events, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	if millis, _ := rows.Time(0); millis != commit {
+		t.Errorf("the row has the time %d", millis)
+	}
+}
+
 func TestChangesBecomeTheEventsThatDebeziumSends(t *testing.T) {
+	long := []byte(`"` + strings.Repeat("x", message.MaxBefore) + `"`)
+
 	for _, test := range []struct {
 		table   *message.Table
 		op      message.Op
@@ -256,6 +284,11 @@ func TestChangesBecomeTheEventsThatDebeziumSends(t *testing.T) {
 		{orders(false), message.OpUpdate, `{"id":2,"note":"a","data":2}`, func(in *message.Batch) { in.NoteBefore(0, []byte(`1`)) }, []string{
 			`{"id":1} "d" {"id":1,"note":"","data":null} null newkey={"id":2}`, `{"id":1} tombstone`, `{"id":2} "c" null {"id":2,"note":"a","data":"2"} oldkey={"id":1}`,
 		}},
+		{
+			orders(true), message.OpUpdate, `{"id":1,"note":"b","data":2}`, func(in *message.Batch) { in.NoteBefore(1, long) },
+			[]string{`{"id":1} "u" {"id":1,"note":` + string(long) + `,"data":"2"} {"id":1,"note":"b","data":"2"}`},
+		},
+		{orders(true), message.OpUpdate, `{"id":1,"note":"b","data":2}`, (*message.Batch).NoteLacksBefore, []string{`{"id":1} "u" null {"id":1,"note":"b","data":"2"}`}},
 		{orders(true), message.OpDelete, `{"id":1,"note":"a","data":2,"sum":3}`, nil, []string{`{"id":1} "d" {"id":1,"note":"a","data":"2","sum":3} null`, `{"id":1} tombstone`}},
 		{orders(false), message.OpTruncate, `{}`, nil, []string{`null "t" null null`}},
 	} {
