@@ -48,6 +48,9 @@ type RecordKey struct {
 	Replaces bool
 	// ComparesVersions means that a change never replaces a newer one, if required_delivery is effectively-once.
 	ComparesVersions bool
+	// WantsCopiedChanges means that it also wants the changes that copied rows include. A row then goes back to
+	// older values for a moment, but a row that is deleted during an interrupted copy doesn't stay.
+	WantsCopiedChanges bool
 	// Why says how the output uses the key. Condition is a requirement that mqb can't enforce, or "".
 	Why, Condition string
 	// Needs is set if only the real system knows the key, and says what it must be like. The route then has

@@ -22,11 +22,17 @@ func AddVersion(batch *message.Batch, version int64) {
 
 // RepeatsCopied reports whether a route also gets the changes that its copied rows include. A run may write
 // rows and crash before it stores their position. If one of them is deleted before the next run copies, only
-// this change removes it from the output. All outputs must know from the versions that the others are old.
+// this change removes it from the output. All outputs must know from the versions that the others are old, or want them.
 func RepeatsCopied(spec *route.Spec) bool {
-	return spec.RequiredDelivery == route.EffectivelyOnce && !slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
-		output, ok := leg.Endpoint.Config.(route.KeyedOutput)
-		return !ok || output.RecordKey() == nil || !output.RecordKey().ComparesVersions
+	legs := spec.Outputs()
+
+	return len(legs) > 0 && !slices.ContainsFunc(legs, func(leg route.OutputLeg) bool {
+		var key *route.RecordKey
+		if output, ok := leg.Endpoint.Config.(route.KeyedOutput); ok {
+			key = output.RecordKey()
+		}
+
+		return key == nil || !key.WantsCopiedChanges && (!key.ComparesVersions || spec.RequiredDelivery != route.EffectivelyOnce)
 	})
 }
 

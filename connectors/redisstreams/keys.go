@@ -107,7 +107,7 @@ func (c *keysConfig) ChangeTarget() *route.ChangeTarget {
 
 // RecordKey implements route.KeyedOutput.
 func (c *keysConfig) RecordKey() *route.RecordKey {
-	return &route.RecordKey{Parts: c.keyParts(), Replaces: true, Why: "a repeated record sets its key again"}
+	return &route.RecordKey{Parts: c.keyParts(), Replaces: true, WantsCopiedChanges: true, Why: "a repeated record sets its key again"}
 }
 
 // KeysType is the endpoint type redis_keys.
@@ -117,7 +117,7 @@ func KeysType() connectors.Type {
 			Name:      "redis_keys",
 			Title:     "Redis",
 			NewConfig: func() any { return new(keysConfig) },
-			Outputs:   []route.Example{{YAML: `redis_keys: {url: "redis://h:6379", key: "user:${payload:id}"}`}},
+			Outputs:   []route.Example{{YAML: `redis_keys: {url: "redis://h:6379", key: "order:${message:id}"}`}},
 			Sink: func(any) route.SinkCapabilities {
 				return route.SinkCapabilities{
 					Repeat: route.RepeatByKey, Updates: true, Durable: true, Locality: route.Shared,

@@ -18,9 +18,10 @@ var otherInterfaces = []string{
 	"api.Etcd", "checkpoint.Remover", "checkpoint.SessionEnder", "db.Retainer", // coordinators, stores and databases
 	"cluster.activityLister", "cluster.fieldReporter", "cluster.lagMeter", "cluster.startQueue", "cluster.totalsSaver", // the runner
 	"route.Limited", "route.Stores", // the registry
-	"actors.fenceReader",    // only a sync keeps its fence outside the record
-	"route.faithfulChooser", // only the built-in files and buckets are backups
-	"parts.managedPlace",    // only the built-in places have an index
+	"actors.fenceReader",                                  // only a sync keeps its fence outside the record
+	"route.faithfulChooser",                               // only the built-in files and buckets are backups
+	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
+	"parts.managedPlace", // only the built-in places have an index
 }
 
 // isEngine reports whether a package handles the connectors of others.

@@ -76,3 +76,16 @@ func TestRedisCacheOfTheRowsThatMatchAFilter(t *testing.T) {
 	r.run()
 	fleettest.Must(t, cacheMatches(t, redis, shop, "TABLE users")())
 }
+
+func TestRedisCacheLosesARowThatIsDeletedWhileItsCopyIsInterrupted(t *testing.T) {
+	t.Parallel()
+	shop, redis := newUsers(t), harness.StartRedis(t)
+	r := loadRecipe(t, "redis-cache", "postgres://mqb@db/shop", shop, "redis://cache:6379", redis.URL(),
+		"slot_name: user_cache", "slot_name: interrupted", "    output:", "    checkpoint_interval: 1h\n    output:")
+	matches := cacheMatches(t, redis, shop, "TABLE users")
+
+	r.killWhen(r.start("--follow"), matches)
+	harness.PostgresExec(t, shop, "DELETE FROM users WHERE id % 3 = 0; UPDATE users SET id = -id WHERE id % 5 = 0")
+	r.run()
+	fleettest.Must(t, matches())
+}
