@@ -27,10 +27,10 @@ var (
 )
 
 // ImplyEndpoints implements route.EndpointImplier.
-func (c *LookupConfig) ImplyEndpoints(decode func(endpointType, url string) *route.Endpoint) {
+func (c *LookupConfig) ImplyEndpoints(decode func(url string) *route.Endpoint) {
 	imply := func(e *LookupEntry) {
 		if origin, _ := cutOrigin(e.Get); origin != "" && e.From == nil && !route.IsTemplate(origin) {
-			e.From, e.isImplied = decode("http", origin), true
+			e.From, e.isImplied = decode(origin), true
 		}
 	}
 
@@ -40,10 +40,10 @@ func (c *LookupConfig) ImplyEndpoints(decode func(endpointType, url string) *rou
 	}
 }
 
-// cutOrigin cuts a URL after its host. origin is "" if the text is no URL of HTTP.
+// cutOrigin cuts a URL after its host. origin is "" if the text has no scheme.
 func cutOrigin(url string) (origin, rest string) {
-	scheme, address, _ := strings.Cut(url, "://")
-	if scheme != "http" && scheme != "https" {
+	scheme, address, ok := strings.Cut(url, "://")
+	if !ok || strings.HasPrefix(url, "/") {
 		return "", url
 	}
 
@@ -61,14 +61,14 @@ func (e *LookupEntry) checkGet() error {
 		return fail("get", "takes templates only in its path and its query", "write a fixed host")
 	case origin != "" && !e.isImplied:
 		return fail("get", "is a whole URL, but from names the service too", "keep only the path, such as /users/${payload:id}")
-	case origin == "" && (e.From == nil || !strings.HasPrefix(rest, "/")):
-		return fail("get", "is neither a URL, nor a path for the service in from", "for example, http://users:8080/users/${payload:id}")
+	case e.From == nil, origin == "" && !strings.HasPrefix(rest, "/"):
+		return fail("get", "is neither a URL of HTTP, nor a path for the service in from", "for example, http://users:8080/users/${payload:id}")
 	case e.Payload != "":
 		return fail("payload", "can't be used with get, which sends no body", "remove one of them")
 	}
 
 	if _, ok := e.From.Config.(httpService); !ok {
-		return fail("get", "needs the endpoint http in from", "remove get")
+		return fail("get", "works only with HTTP", "name other services in from, without get")
 	}
 
 	for _, name := range []string{metaMethod, metaPath, metaQuery} {

@@ -109,7 +109,8 @@ func TestLookupRefusesAGetOrACacheThatCannotWork(t *testing.T) {
 		`{get: "/users", into: a}`:                                                        "neither a URL",
 		`{get: "http://h/${message:none}", into: a}`:                                      "lookup.get",
 		`{get: "http://h/a", from: {http: {url: "http://h"}}, into: a}`:                   "keep only the path",
-		`{get: "/a", from: {static: x}, into: a}`:                                         "needs the endpoint http",
+		`{get: "/a", from: {static: x}, into: a}`:                                         "only with HTTP",
+		`{get: "ftp://h/a", into: a}`:                                                     "neither a URL",
 		`{get: "http://h/a", payload: x, into: a}`:                                        "sends no body",
 		`{get: "http://h/a", metadata: {http_method: POST}, into: a}`:                     "can't be used with get",
 		`{get: "http://h/a", into: a, cache: {}}`:                                         "ttl",
@@ -120,5 +121,17 @@ func TestLookupRefusesAGetOrACacheThatCannotWork(t *testing.T) {
 		if _, err := decodeLookup(config); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", config, err, want)
 		}
+	}
+}
+
+func TestTheSecretsInAGetAreMasked(t *testing.T) {
+	t.Parallel()
+	spec, err := decodeLookup(`{get: "https://u:hunter2@h/${payload:id}?api_key=hunter2", into: a}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if shown := spec.Masked(); strings.Contains(shown, "hunter2") || !strings.Contains(shown, "${payload:id}") {
+		t.Error(shown)
 	}
 }

@@ -86,7 +86,7 @@ func TestPlainMiddlewaresChangeNoGuarantee(t *testing.T) {
 
 			got := inferred(t, in.yaml, out.yaml, "").Guarantee
 			for _, s := range stagesOfInput {
-				if strings.HasPrefix(s, "{id:") && strings.Contains(out.name, "sqlx") {
+				if strings.HasPrefix(s, "{id:") && (strings.Contains(out.name, "sqlx") || strings.Contains(out.yaml, "${message:id}")) {
 					continue // its ids let the output recognize what a queue delivers again
 				}
 

@@ -47,7 +47,7 @@ var takesTemplates = map[string]string{
 	"avro":            "schema",
 	"deduplication":   "key",
 	"filter":          "expression",
-	"lookup":          "entries.metadata entries.payload metadata payload",
+	"lookup":          "cache.key entries.cache.key entries.get entries.metadata entries.payload get metadata payload",
 	"replace":         "pattern with",
 	"schema_registry": "key.schema key.subject schema subject",
 	"set":             "values",

@@ -161,6 +161,32 @@ func TestChangesFromABrokerAreAppliedToKeys(t *testing.T) {
 	keys.want("4", `{"id":4}`)
 }
 
+func TestATombstoneDeletesItsKeyIfAStepSaysSo(t *testing.T) {
+	t.Parallel()
+	keys, p := newKeySpace(t, harness.Redis(t)), runs.NewPartition(t)
+	spec := runs.Decode(t, "static: x", keys.output(keys.server.URL(), "${payload:id}", "")+", steps: [{on_tombstone: delete}]")
+
+	stages, err := builtin.Registry().Stages(spec, spec.Output.Middlewares, nil, connectors.Env{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	step, err := stages[0].Open(t.Context(), p.Claim)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	b := runs.Batch(`{"id":1}`, `{"id":2}`, "")
+	b.SetKey([]byte("1"))
+	b.AddText(message.TombstoneKey, "true")
+
+	if err := cmp.Or(step.Process(t.Context(), b), p.Writer(keys.sink("${payload:id}", "")).Write(t.Context(), b, 0, 3)); err != nil {
+		t.Fatal(err)
+	}
+
+	keys.want("2", `{"id":2}`)
+}
+
 func TestManyKeysExpireButNotTheirFence(t *testing.T) {
 	t.Parallel()
 	keys := newKeySpace(t, harness.Redis(t))
