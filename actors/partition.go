@@ -150,11 +150,12 @@ func (a *partitionActor) newContext() context.Context {
 	return ctx
 }
 
-// applyUpdate stores a new route or assignment. A new generation or a new position restarts
+// applyUpdate stores a new route or assignment. A new generation, position or scheduled run restarts
 // the run. Other changes apply to the next acquire.
 func (a *partitionActor) applyUpdate(msg updatePartition) {
 	id := a.want.Partition.ID
-	changed := msg.route.Generation != a.route.Generation || msg.route.UID != a.route.UID || msg.route.Restarts[id] != a.route.Restarts[id]
+	changed := msg.route.Generation != a.route.Generation || msg.route.UID != a.route.UID || msg.route.Restarts[id] != a.route.Restarts[id] ||
+		msg.route.Runs.Current.Number != a.route.Runs.Current.Number
 	moved := msg.want.AssignmentRev != a.want.AssignmentRev || msg.route.Rev != a.route.Rev
 	a.route, a.want = msg.route, msg.want
 	if changed {

@@ -51,7 +51,8 @@ type target struct {
 	name          string
 	uid           string
 	generation    uint64
-	routeRevision int64 // CreateRevision of the route's key
+	run           uint64 // the number of the scheduled run, or 0
+	routeRevision int64  // CreateRevision of the route's key
 	spec          *route.Spec
 	// pinnedNode is the only node that can hold the partitions, unless the source names
 	// another; "" means any.
@@ -65,7 +66,8 @@ type target struct {
 
 // isSame reports whether a lister for t can continue for other.
 func (t target) isSame(other target) bool {
-	return t.uid == other.uid && t.generation == other.generation && t.routeRevision == other.routeRevision && t.pinnedNode == other.pinnedNode && t.localNode == other.localNode
+	return t.uid == other.uid && t.generation == other.generation && t.run == other.run &&
+		t.routeRevision == other.routeRevision && t.pinnedNode == other.pinnedNode && t.localNode == other.localNode
 }
 
 // discovery lists the partitions of routes and writes new ones to the coordinator. Each
@@ -199,7 +201,7 @@ func (d *discovery) listings() []lease.Listing {
 func (t target) newListing(status lease.RouteStatus, err error) lease.Listing {
 	hasFailed := err != nil && (connectors.Classify(err) == connectors.ClassPermanent || time.Since(status.Since) >= t.spec.GiveUpAfter)
 	if hasFailed || err == nil && t.spec.ExitOnEmpty {
-		return lease.Listing{UID: t.uid, Generation: t.generation, Error: status.Error}
+		return lease.Listing{UID: t.uid, Generation: t.generation, Run: t.run, Error: status.Error}
 	}
 
 	return lease.Listing{}

@@ -22,6 +22,8 @@ type Health struct {
 	// NodesWanted is how many nodes the work of the cluster could use. Only the scheduler knows it, others have 0.
 	NodesWanted int
 	Outage      outage.State
+	// Schedules has the runs of the scheduled routes that aren't paused or disabled, by route.
+	Schedules map[string]lease.Runs
 }
 
 // Health returns the current health of the node. It doesn't call the coordinator.
@@ -29,6 +31,8 @@ func (n *Node) Health() Health {
 	health := Health{Status: n.Status(), Version: n.cfg.Version, Lease: n.session.Margins(), Leases: n.session.Generation(), Outage: n.Outage()}
 	told, _ := n.scheduler.currentReport()
 	health.Load, health.NodesWanted = n.load.current(), told.nodesWanted
+
+	health.Schedules = n.specs.activeSchedules()
 
 	tables := newTables(n.mirrors, n.keys)
 	tables.updateMembers()

@@ -63,6 +63,7 @@ type Config struct {
 	// Timing configures the actors.
 	Timing actors.Timing
 	// KeepAwake keeps idle partitions running unless their input is gone. It is for a process that runs its routes once.
+	// Scheduled runs then begin only on request, and stay open until catalog.Catalog.EndRun.
 	KeepAwake bool
 	// MeasureLag is how often lag is measured; if zero, only runs measure it.
 	MeasureLag time.Duration
@@ -73,6 +74,8 @@ type Config struct {
 	// Now is the clock of the lease's gate; default lease.Boottime. Simulations replace
 	// it.
 	Now func() time.Duration
+	// WallClock is the clock of schedules; default time.Now.
+	WallClock func() time.Time
 
 	// AskPeer asks another node for its Node.LacksCoordinator. With it, fenced runs and listeners continue while no
 	// node reaches the coordinator.
@@ -118,6 +121,10 @@ func (c *Config) setDefaults() error {
 
 	if c.Budget == nil {
 		c.Budget = message.NewBudget(message.DefaultBudget)
+	}
+
+	if c.WallClock == nil {
+		c.WallClock = time.Now
 	}
 
 	if c.NewRunner == nil {
@@ -269,6 +276,7 @@ func (n *Node) Run(ctx context.Context) error {
 	group.Go(func() { n.pulses.Run(ctx) })
 	group.Go(func() { n.watchMembers(ctx) })
 	group.Go(func() { n.scheduler.run(ctx) })
+	group.Go(func() { n.runSchedules(steering) })
 	group.Go(func() { n.reconcile(steering, runner) })
 	group.Go(func() {
 		for range wait.Ticks(ctx, n.cfg.LoadInterval) {

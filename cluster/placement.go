@@ -59,6 +59,7 @@ type decodedRoute struct {
 	older     map[uint64]*route.Spec // without those that cannot be decoded
 	placement placement
 	err       error
+	runs      *lease.Runs // nil unless a schedule is active
 }
 
 func newSpecCache(types route.Types) *specCache {
@@ -79,20 +80,52 @@ func (s *specCache) decodeRoute(name string, row row[lease.Route]) decodedRoute 
 		return known
 	}
 
-	if known.spec, known.err = route.DecodeStored(name, row.value.Spec, s.types, row.value.HasFirstDefaults()); known.err == nil {
-		known.spec.BindOutbox(row.value.UID)
+	if known.spec, known.err = s.decodeSpec(name, row.value.Spec, &row.value); known.err == nil {
 		known.placement = placementOf(known.spec, s.types)
+		if known.spec.Schedule != nil && known.spec.Enabled && !row.value.Paused {
+			known.runs = new(row.value.Runs)
+		}
 	}
 
 	for generation, text := range row.value.Older {
-		if old, err := route.DecodeStored(name, text, s.types, row.value.HasFirstDefaults()); err == nil {
-			old.BindOutbox(row.value.UID)
+		if old, err := s.decodeSpec(name, text, &row.value); err == nil {
 			known.older[generation] = old
 		}
 	}
 
 	s.routes[name] = known
 	return known
+}
+
+// decodeSpec decodes a spec of a stored route, with the time of its scheduled run.
+func (s *specCache) decodeSpec(name, text string, stored *lease.Route) (*route.Spec, error) {
+	spec, err := route.DecodeStored(name, text, s.types, stored.HasFirstDefaults())
+	if err == nil && spec.Schedule != nil && stored.Runs.IsRunning() {
+		if filled := spec.Schedule.FillRun(text, stored.Runs.Current.Time); filled != text {
+			spec, err = route.DecodeStored(name, filled, s.types, stored.HasFirstDefaults())
+		}
+	}
+
+	if err == nil {
+		spec.BindOutbox(stored.UID)
+	}
+
+	return spec, err
+}
+
+// activeSchedules returns Health.Schedules.
+func (s *specCache) activeSchedules() map[string]lease.Runs {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	schedules := map[string]lease.Runs{}
+	for name, decoded := range s.routes {
+		if decoded.runs != nil {
+			schedules[name] = *decoded.runs
+		}
+	}
+
+	return schedules
 }
 
 // retainRoutes removes all other routes from the cache.

@@ -76,7 +76,7 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + reason + decoded.err.Error(), Since: time.Now(), Cause: cause.Cause{Kind: cause.Invalid}}
 		case decoded.err != nil:
 			failed[name] = lease.RouteStatus{Route: name, Error: readSpecPrefix + decoded.err.Error(), Since: time.Now(), Cause: cause.Cause{Kind: cause.Invalid}}
-		case !row.value.Paused && decoded.spec.Enabled:
+		case !row.value.Paused && decoded.spec.Enabled && !isResting(&row.value, decoded.spec):
 			out[name] = actors.Route{Route: row.value, Name: name, Rev: row.ModRevision, Spec: decoded.spec, Older: decoded.older}
 		}
 	}
@@ -146,7 +146,7 @@ func (n *Node) idlePartitions(tables *tables, leads bool) []actors.Idle {
 		}
 
 		decoded := n.specs.decodeRoute(key.Route, row)
-		if decoded.err != nil || !decoded.spec.Enabled {
+		if decoded.err != nil || !decoded.spec.Enabled || isResting(&row.value, decoded.spec) {
 			continue
 		}
 
@@ -171,7 +171,7 @@ func (n *Node) localTargets(tables *tables) map[string]target {
 	out := map[string]target{}
 	for name, row := range tables.routes.rows {
 		decoded := n.specs.decodeRoute(name, row)
-		if decoded.err != nil || decoded.placement != perNode || !decoded.spec.Enabled {
+		if decoded.err != nil || decoded.placement != perNode || !decoded.spec.Enabled || isResting(&row.value, decoded.spec) {
 			continue
 		}
 
@@ -181,7 +181,7 @@ func (n *Node) localTargets(tables *tables) map[string]target {
 		}
 
 		out[name] = target{
-			name: name, uid: row.value.UID, generation: row.value.Generation, routeRevision: row.CreateRevision,
+			name: name, uid: row.value.UID, generation: row.value.Generation, run: row.value.Runs.Current.Number, routeRevision: row.CreateRevision,
 			spec: decoded.spec, pinnedNode: n.cfg.Name, localNode: n.cfg.Name, isListener: n.specs.isListener(decoded),
 		}
 	}

@@ -301,7 +301,7 @@ func (s *scheduler) shouldRun(name string) bool {
 	}
 
 	decoded := s.specs.decodeRoute(name, row)
-	return decoded.err != nil || decoded.spec.Enabled
+	return decoded.err != nil || decoded.spec.Enabled && !isResting(&row.value, decoded.spec)
 }
 
 func (s *scheduler) planInput(now time.Time, hung map[plan.Key]string) plan.Input {
@@ -505,7 +505,7 @@ func (s *scheduler) discoveryTargets(now time.Time) map[string]target {
 			continue
 		}
 
-		target := target{name: name, uid: row.value.UID, generation: row.value.Generation, routeRevision: row.CreateRevision, spec: decoded.spec}
+		target := target{name: name, uid: row.value.UID, generation: row.value.Generation, run: row.value.Runs.Current.Number, routeRevision: row.CreateRevision, spec: decoded.spec}
 		if decoded.placement == oneNode {
 			if target.pinnedNode = s.homeNode(now, name, homes()); target.pinnedNode == "" {
 				continue

@@ -38,7 +38,7 @@ func (e *StoppedError) Error() string {
 }
 
 // Wait returns nil when all partitions of a route are done, on whichever node. Only a route with
-// exit_on_empty gets there. Wait returns a *StoppedError if a partition is quarantined, the input
+// exit_on_empty gets there, or one with a schedule after a run. Wait returns a *StoppedError if a partition is quarantined, the input
 // cannot be listed or the route is paused, and catalog.ErrNotFound if there is no such route.
 func (n *Node) Wait(ctx context.Context, name string) error {
 	pending := "the coordinator has not answered"
@@ -91,6 +91,10 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 		return "", &StoppedError{Route: name, Reason: "it is paused"}
 	case !decoded.spec.Enabled:
 		return "", &StoppedError{Route: name, Reason: "it has enabled: false"}
+	case isResting(&stored, decoded.spec) && (stored.Runs.Last.Number == 0 || stored.Runs.Last.Failed || stored.Runs.Requested):
+		return "its next run has not begun", nil
+	case isResting(&stored, decoded.spec):
+		return "", nil
 	}
 
 	// The statuses are read first. So the partitions include all that a listing in them has found.
@@ -99,16 +103,9 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 
-	partitions, _, err := n.cfg.Coordinator.List(ctx, n.keys.Partitions(name))
-	if err != nil {
-		return "", err
-	}
-
 	progress := routeProgress{name: name, revision: kv.ModRevision, stored: stored, statuses: reports}
-	for _, partition := range partitions {
-		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= kv.CreateRevision && !sleepsSoundly(partition, &stored) {
-			progress.partitions = append(progress.partitions, id)
-		}
+	if err := n.listAwake(ctx, &progress, kv.CreateRevision); err != nil {
+		return "", err
 	}
 
 	// The intake of an outbox waits for its drainer, so a drainer that needs help stops it too.
@@ -119,6 +116,18 @@ func (n *Node) findPending(ctx context.Context, name string) (string, error) {
 	}
 
 	return progress.findPending(decoded.spec, decoded.placement)
+}
+
+// listAwake adds the partitions that must report that they are done. created is the CreateRevision of the route.
+func (n *Node) listAwake(ctx context.Context, progress *routeProgress, created int64) error {
+	partitions, _, err := n.cfg.Coordinator.List(ctx, n.keys.Partitions(progress.name))
+	for _, partition := range partitions {
+		if _, id, ok := n.keys.SplitPartition(partition.Key); ok && partition.ModRevision >= created && !sleepsSoundly(partition, &progress.stored) {
+			progress.partitions = append(progress.partitions, id)
+		}
+	}
+
+	return err
 }
 
 // sleepsSoundly reports whether a partition sleeps, and no change of the route is about to wake it.
@@ -212,7 +221,9 @@ func (p routeProgress) isListed(placement placement) (bool, error) {
 			continue
 		}
 
-		i := slices.IndexFunc(status.Listings, func(l lease.Listing) bool { return l.UID == p.stored.UID && l.Generation == p.stored.Generation })
+		i := slices.IndexFunc(status.Listings, func(l lease.Listing) bool {
+			return l.UID == p.stored.UID && l.Generation == p.stored.Generation && l.Run == p.stored.Runs.Current.Number
+		})
 		if i < 0 {
 			continue
 		}

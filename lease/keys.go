@@ -234,6 +234,8 @@ type Route struct {
 	// Restarts counts how often an operator has moved each partition. A run is fenced by that, but an
 	// idle one would not notice until its next commit.
 	Restarts map[string]uint64 `json:"restarts,omitempty"`
+	// Runs is zero unless the route has a schedule.
+	Runs Runs `json:"runs,omitzero"`
 }
 
 // IsRewound reports whether the partition was reset, alone or with the route.
@@ -314,6 +316,8 @@ const (
 	StateWedged      State = "wedged"
 	StatePaused      State = "paused"
 	StateDone        State = "done"
+	// StateScheduled is the state between two runs of a schedule. Only the API shows it.
+	StateScheduled State = "scheduled"
 )
 
 // Counters are the counters of invariant 4, summed since the node acquired the
@@ -403,6 +407,8 @@ type RouteStatus struct {
 type Listing struct {
 	UID        string `json:"uid"`
 	Generation uint64 `json:"generation"`
+	// Run is the number of the scheduled run, or 0.
+	Run uint64 `json:"run,omitempty"`
 	// Error is "" if all partitions that the input had are in the coordinator.
 	Error string `json:"error,omitempty"`
 }

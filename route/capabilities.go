@@ -79,6 +79,9 @@ type SourceCapabilities struct {
 	Start string
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
+	// OneResult: the input is the answer to a question, such as a query. Nothing is added after its end, so each
+	// scheduled run reads it from the start.
+	OneResult bool
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of
 	// orders by id", or is "". The source is then a connectors.Splitter. No position outlasts a change of it.
 	Split string
@@ -166,6 +169,8 @@ type SinkCapabilities struct {
 	MatchesParts bool
 	// Load: all rows become visible together at the end of the input, in one transaction.
 	Load bool
+	// Replaces: a load replaces all earlier rows.
+	Replaces bool
 	// Direct: it takes the rows from an input of its own type by itself, and keeps position and fence with
 	// them. No middleware sees them. Repeat says only whether they are one transaction.
 	Direct bool

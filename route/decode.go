@@ -111,6 +111,8 @@ type decoder struct {
 	isStored bool
 	// side is that of the endpoint or middleware that is being decoded.
 	side Side
+	// isScheduled: the route being decoded has a schedule.
+	isScheduled bool
 	// dlqDepth counts the dlqs that are being decoded.
 	dlqDepth int
 }
@@ -282,6 +284,8 @@ func (d *decoder) decodeRoute(name string, n *node) {
 
 	before := len(d.errs)
 	d.checkVariables(n)
+	schedule := n.findEntry("schedule")
+	d.isScheduled = schedule != nil && schedule.value.kind != nullNode
 	input, output := n.takeEntry("input"), n.takeEntry("output")
 
 	var in, out Endpoint
@@ -345,23 +349,34 @@ func (d *decoder) decodeRoute(name string, n *node) {
 		d.checkSharedSettings(spec, output)
 	}
 
+	if len(d.errs) == before && keys.DeliveryMode != OutboxType {
+		d.chooseParts(spec)
+	}
+
+	if len(d.errs) == before && keys.Schedule != nil {
+		d.decodeSchedule(n, spec, &keys)
+	}
+
 	switch {
 	case len(d.errs) > before:
 	case keys.DeliveryMode == OutboxType:
 		d.splitRoute(spec, keys.Outbox, output)
 	default:
-		d.chooseParts(spec)
 		d.checkOutputs(spec, output)
 	}
 }
 
-// checkOutputs checks what the outputs of a route mean together with its other parts.
-func (d *decoder) checkOutputs(spec *Spec, output *entry) {
-	var source SourceCapabilities
+func (d *decoder) sourceOf(spec *Spec) (source SourceCapabilities) {
 	if t, ok := d.types.Endpoint(spec.Input.Type); ok && t.Source != nil {
 		source = t.Source(spec.Input.Config)
 	}
 
+	return source
+}
+
+// checkOutputs checks what the outputs of a route mean together with its other parts.
+func (d *decoder) checkOutputs(spec *Spec, output *entry) {
+	source := d.sourceOf(spec)
 	if spec.Partitions > 1 && source.Resume == ResumeAtPosition {
 		d.failAt(output.line, output.col, "partitions", spec.Input.Type+" has partitions of its own", "remove the key, or move it into the input if that has such a key")
 	}

@@ -28,7 +28,7 @@ import (
 //	          "false": it has names of fields, so a word such as password masks nothing
 //	reference "true": a URL, any part of which may be a reference to a secret; "output": only on an output
 //	short     "true": the first field of a config may stand for all of it, see decodeShort
-//	scalar    "true": a list that may be written as its only entry
+//	scalar    "true": a list that may be written as its only entry, or a pointer to a struct as its first field
 //	commas    "true": a text with commas that may be written as a list
 //	names     what the value names: "file", "certificate", "url", "address" or "options";
 //	          the access rules of the node apply to it ("nothing": they don't)
@@ -198,7 +198,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 		}
 
 		if f.scalar && e.value.kind == scalarNode && e.value.line >= 0 {
-			e.value = &node{kind: sequenceNode, items: []*node{e.value}, line: e.value.line, col: e.value.col}
+			e.value = expandScalar(e.value, f.typ)
 		}
 
 		if f.commas {
@@ -290,6 +290,11 @@ func (d *decoder) unknownKey(e *entry, path string, reserved, keys []string) {
 // decodeValue decodes n into v. key is the last key of path and selects the unit of
 // durations.
 func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
+	if text := n.text; d.isScheduled && strings.Contains(text, runPrefix) {
+		n.text = runPlaceholders.Replace(text)
+		defer func() { n.text = text }() // Normalized keeps the variables
+	}
+
 	if n.kind == scalarNode && v.Kind() == reflect.String && hasSecretReference(n.text) && !reflect.PointerTo(v.Type()).Implements(textType) {
 		v.SetString(d.fillSecrets(n, path, key))
 		return

@@ -24,6 +24,7 @@ type routeKeys struct {
 	Partitions         int            `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs have partitions of their own."`
 	BatchSize          int            `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
 	ExitOnEmpty        bool           `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`
+	Schedule           *scheduleKeys  `yaml:"schedule" scalar:"true" doc:"Read the input to its end at these times, and rest in between. A cron expression alone is short for {cron: …}."`
 	RequiredDelivery   Guarantee      `yaml:"required_delivery" enum:"at-most-once|at-least-once|effectively-once|exactly-once" doc:"Refuse to start the route if its delivery guarantee is weaker than this."`
 	FaithfulCopy       bool           `yaml:"faithful_copy" default:"false" doc:"Between brokers, or to and from a backup in files or a bucket, keep all that a message has, such as its time, its properties and the types of its headers, and add nothing. What the output has no place for is counted."`
 	FilterMode         FilterMode     `yaml:"filter_mode" enum:"mirror|select" doc:"What filters and switches do to an output that applies changes by key. mirror: delete the rows that stop matching. select: only skip the changes that don't match. Without the key, they mirror with a warning, unless another route writes there too."`

@@ -82,3 +82,13 @@ func (n *node) unmask() {
 		item.secret = item.isFilled
 	}
 }
+
+// expandScalar returns the list or the mapping that a single value stands for.
+func expandScalar(n *node, full reflect.Type) *node {
+	if full.Kind() != reflect.Pointer {
+		return &node{kind: sequenceNode, items: []*node{n}, line: n.line, col: n.col}
+	}
+
+	first := entry{key: fieldsOf(full.Elem())[0].name, line: n.line, col: n.col, value: n}
+	return &node{kind: mappingNode, entries: []entry{first}, line: n.line, col: n.col}
+}

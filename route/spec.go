@@ -21,6 +21,8 @@ type Spec struct {
 	BatchSize int
 	// ExitOnEmpty ends the route at the end of its input.
 	ExitOnEmpty bool
+	// Schedule is nil if the route runs all the time. Otherwise ExitOnEmpty is set.
+	Schedule *Schedule
 	// FaithfulCopy keeps all properties of a message between brokers and backups.
 	FaithfulCopy bool
 	// FilterMode is "" if the route names none.

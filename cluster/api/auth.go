@@ -47,6 +47,7 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/move":              auth.Operate,
 	"POST /v1/routes/{route}/release":           auth.Operate,
 	"POST /v1/routes/{route}/pause":             auth.Operate,
+	"POST /v1/routes/{route}/trigger":           auth.Operate,
 	"POST /v1/routes/{route}/resume":            auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/reset": auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,

@@ -10,7 +10,10 @@ func ExplainView(list []catalog.Explanation, warnings []string) Explanations {
 			continue // its intake describes the whole way
 		}
 
-		out.Routes = append(out.Routes, Explanation{Route: e.Spec.Name, Guarantee: string(e.Inference.Guarantee), Steps: e.Inference.Steps, Branches: e.Inference.Branches, Text: e.Inference.Lines(), Outage: e.Outage})
+		out.Routes = append(out.Routes, Explanation{
+			Route: e.Spec.Name, Guarantee: string(e.Inference.Guarantee), Steps: e.Inference.Steps, Branches: e.Inference.Branches,
+			Text: e.Inference.Lines(), Outage: e.Outage, Schedule: e.Spec.Schedule.Describe(),
+		})
 	}
 
 	return out

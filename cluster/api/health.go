@@ -115,6 +115,8 @@ func (h *routeHealth) owners() HealthCheck {
 	switch {
 	case h.isPaused:
 		return HealthCheck{name, HealthUnknown, "The route is paused."}
+	case h.route.State == lease.StateScheduled:
+		return HealthCheck{name, HealthOK, "The route needs no owners until its next run."}
 	case h.route.Partitions == 0:
 		return HealthCheck{name, HealthUnknown, "No partition of the input is known."}
 	case h.route.Owned+h.route.Asleep == h.route.Partitions:
@@ -165,7 +167,7 @@ func (h *routeHealth) freshness() HealthCheck {
 		return check
 	}
 
-	if h.isPaused || h.route.Partitions == 0 || h.route.State == lease.StateUnassigned && h.route.Owned == 0 {
+	if h.isPaused || h.route.State == lease.StateScheduled || h.route.Partitions == 0 || h.route.State == lease.StateUnassigned && h.route.Owned == 0 {
 		return HealthCheck{name, HealthUnknown, "No node reports on the route."}
 	}
 

@@ -208,6 +208,8 @@ func (c *nodeCollector) collectRoutes(ch chan<- prometheus.Metric, health member
 		}
 	}
 
+	collectSchedules(ch, health.Schedules)
+
 	for _, input := range c.Inputs() {
 		ch <- gauge(descLagAge, time.Since(input.Measured).Seconds(), input.Route)
 		collectAudits(ch, input)

@@ -232,7 +232,7 @@ func (o *Outage) explainPartitions(waits map[string]string) {
 		row := &o.Partitions.Leases[i]
 		isStarting := row.State == lease.StateAcquiring || row.State == lease.StateClaiming || row.State == lease.StateOpening
 		switch node := nodes[row.Owner]; {
-		case node.State == OutageConnected, row.Asleep, row.State == lease.StatePaused:
+		case node.State == OutageConnected, row.Asleep, row.State == lease.StatePaused, row.State == lease.StateScheduled:
 		case node.State == OutageUnknown:
 			row.State, row.Broken, row.Reason = stateUnknown, true, "its last known owner "+node.Name+" does not report"
 		case row.Counters == nil, isStarting && !row.Broken: // without counters, no node reports it

@@ -223,7 +223,7 @@ func (w *RateWatch) fill(routes []Route, snap *Snapshot) {
 
 	for key, trail := range w.trails {
 		if r := byUID[key.route]; r != nil {
-			isStopped := r.State == lease.StateDone || r.State == lease.StatePaused || !snap.totals[key].FailingSince.IsZero()
+			isStopped := r.State == lease.StateDone || r.State == lease.StatePaused || r.State == lease.StateScheduled || !snap.totals[key].FailingSince.IsZero()
 			trail.addTo(r.Recent.Rates, now, delay, !isStopped)
 		}
 	}

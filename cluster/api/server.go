@@ -194,6 +194,7 @@ func (s *Server) Handler() http.Handler {
 		"POST /v1/routes/{route}/move":    withBody(s.movePartition),
 		"POST /v1/routes/{route}/release": withBody(s.releasePartition),
 		"POST /v1/routes/{route}/pause":   s.pauseRoute,
+		"POST /v1/routes/{route}/trigger": s.triggerRoute,
 		"POST /v1/routes/{route}/resume":  s.resumeRoute,
 
 		"GET /v1/routes/{route}/history":            s.listHistory,

@@ -131,6 +131,8 @@ type Route struct {
 	Trouble *Trouble `json:"trouble,omitempty"`
 	// Health is set only by GET /v1/routes/{route}.
 	Health *Health `json:"health,omitempty"`
+	// Schedule is nil unless the route has one.
+	Schedule *Schedule `json:"schedule,omitempty"`
 	// Fields is nil unless the route drops or misses fields.
 	Fields *FieldWarnings `json:"fields,omitempty"`
 	// InputTitle and OutputTitle name the systems for people, such as PostgreSQL.
@@ -269,6 +271,8 @@ type Explanation struct {
 	Text     []string `json:"text"`
 	// Outage says what the route does while no node reaches etcd. Older nodes leave it out.
 	Outage string `json:"outage,omitempty"`
+	// Schedule says when the route runs, or is "".
+	Schedule string `json:"schedule,omitempty"`
 }
 
 // Explanations is the answer of POST /v1/explain.

@@ -23,6 +23,8 @@ type About struct {
 	HasDLQ, IsSync bool
 	HasGroups      bool
 	Error          string
+	// Schedule describes the schedule, or is "".
+	Schedule string
 
 	InputTitle, OutputTitle string
 }
@@ -45,7 +47,7 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 
 	reports, unplaced, idle := s.reportsByNode(), s.unplacedReasons(), s.idleStatuses()
 	out := Leases{Leases: make([]Lease, 0, len(partitions))}
-	asleep := 0
+	asleep, resting := 0, 0
 	for p := range partitions {
 		if row, ok := s.sleeperRow(p, about[p.route]); ok {
 			out.Leases, asleep = append(out.Leases, row), asleep+1
@@ -53,6 +55,10 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 		}
 
 		l := s.leaseRow(p, reports, about[p.route])
+		if l.State == lease.StateScheduled {
+			l.FailingSince, resting = time.Time{}, resting+1
+		}
+
 		if l.State == lease.StatePaused || l.State == lease.StateRunning && !l.Broken {
 			l.FailingSince = time.Time{}
 		}
@@ -70,7 +76,7 @@ func (s *Snapshot) Leases(about map[string]About) Leases {
 
 	out.Problems = slices.SortedFunc(maps.Values(s.routeErrors()), func(a, b Problem) int { return cmp.Compare(a.Route, b.Route) })
 	slices.SortFunc(out.Leases, compareLeases)
-	out.Summary = s.summarizeLeases(len(partitions), asleep)
+	out.Summary = s.summarizeLeases(len(partitions), asleep, resting)
 	return out
 }
 
@@ -237,6 +243,8 @@ func (s *Snapshot) unassignedReason(p partitionKey, about About) (lease.State, s
 		return lease.StatePaused, "paused by an operator"
 	case !about.Enabled:
 		return lease.StatePaused, "enabled: false"
+	case s.isResting(p.route, about):
+		return lease.StateScheduled, "waits for the next run"
 	case len(s.Nodes) == 0:
 		return lease.StateUnassigned, "no live nodes"
 	case pin != "":
@@ -274,7 +282,7 @@ func (s *Snapshot) countSchedulable() (n int) {
 	return n
 }
 
-func (s *Snapshot) summarizeLeases(partitions, asleep int) Summary {
+func (s *Snapshot) summarizeLeases(partitions, asleep, resting int) Summary {
 	busy := s.countOwned()
 	sum := Summary{Nodes: len(s.Nodes), Partitions: partitions, Owned: len(s.Owners), Asleep: asleep}
 	for name := range s.Nodes {
@@ -291,6 +299,11 @@ func (s *Snapshot) summarizeLeases(partitions, asleep int) Summary {
 	if asleep > 0 {
 		sum.Text += fmt.Sprintf(", %d asleep", asleep)
 		partitions -= asleep
+	}
+
+	if resting > 0 {
+		sum.Text += fmt.Sprintf(", %d scheduled", resting)
+		partitions -= resting
 	}
 
 	switch {
@@ -399,7 +412,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			Input: a.Input, Output: a.Output, Guarantee: a.Guarantee, Lag: -1, LagInBytes: a.LagInBytes, LagSeconds: -1, Error: cmp.Or(a.Error, problems[name].Error),
 			State: lease.StateUnassigned, Written: written[r.UID], FailingSince: problems[name].FailingSince,
 			DeadLettered: letters[r.UID], HasDLQ: a.HasDLQ || s.setAside[name], IsSync: a.IsSync, HasGroups: a.HasGroups, Disabled: !a.Enabled,
-			Fields: fields[name], InputTitle: a.InputTitle, OutputTitle: a.OutputTitle,
+			Fields: fields[name], InputTitle: a.InputTitle, OutputTitle: a.OutputTitle, Schedule: scheduleOf(r.Runs, a),
 		}
 		if r.Paused || !a.Enabled {
 			v.State = lease.StatePaused
@@ -438,6 +451,10 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			}
 		}
 
+		if s.isResting(name, a) {
+			v.State = lease.StateScheduled
+		}
+
 		if v.Lag != 0 {
 			v.CatchUpSeconds = -1
 		}
@@ -454,6 +471,7 @@ func Severity(s lease.State) int { return severity[s] }
 
 var severity = map[lease.State]int{
 	lease.StateDone:        0,
+	lease.StateScheduled:   0,
 	lease.StateRunning:     1,
 	lease.StatePaused:      2,
 	lease.StateDraining:    3,

@@ -326,6 +326,10 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	next.Older = nil
 	res = Result{Route: entry.Name, Outcome: Changed, Generation: next.Generation, Position: "resumes at its position"}
 
+	if def.Spec.Schedule == nil {
+		next.Runs = lease.Runs{}
+	}
+
 	old, err := c.decodeStored(entry, entry.Route.Spec)
 	if err != nil {
 		// It was written by a newer version of mqb.
@@ -340,7 +344,9 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		res.Changes, next.FormerOutput = old.positionChanges(def), old.formerOutput(def, entry.Route.FormerOutput)
 	}
 
-	if opts.Position == PositionEarliest || !opts.since.IsZero() {
+	// The next run of such a schedule starts at the beginning anyway.
+	needsNoPosition := len(res.Changes) > 0 && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
+	if opts.Position == PositionEarliest || !opts.since.IsZero() || needsNoPosition {
 		next.Series, res.Position = c.cfg.NewID(), "starts again at the beginning"
 		next.Rewind()
 		if !opts.since.IsZero() {

@@ -52,6 +52,10 @@ func CheckTimed(registry *connectors.Registry, spec *route.Spec) error {
 // checkStart refuses a time at which a route could not start. It asks the server if it has to, because
 // the route is about to give up its position.
 func (c *Catalog) checkStart(ctx context.Context, spec *route.Spec, since time.Time) (err error) {
+	if spec.Schedule != nil && spec.Schedule.ReadsAll {
+		return &Refusal{Route: spec.Name, Reason: "each run of its schedule starts at the beginning", Hint: "set read: new in the schedule"}
+	}
+
 	if err := CheckTimed(c.cfg.Registry, spec); err != nil {
 		return err
 	}

@@ -128,7 +128,8 @@ Exit codes:
 		run.Command(c), copycmd.Command(c), synccmd.Command(c), synccmd.VerifyCommand(c),
 		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), inspect.DoctorCommand(c),
 		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
-		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.BackupCommand(c), operate.GroupsCommand(c),
+		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.TriggerCommand(c),
+		operate.BackupCommand(c), operate.GroupsCommand(c),
 		positions.Command(c), dlqcmd.Command(c), once.Command(c), console.Command(c),
 		versionCommand(c), demo.Command(c), demo.HiddenCommand(),
 	)

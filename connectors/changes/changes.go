@@ -23,7 +23,7 @@ const BatchBytes = 256 << 10
 func Capabilities(consume string) route.SourceCapabilities {
 	capabilities := route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true,
-		EndsItself: consume == "snapshot", Versioned: true, Locality: route.Shared,
+		EndsItself: consume == "snapshot", OneResult: consume == "snapshot", Versioned: true, Locality: route.Shared,
 	}
 	if consume == "capture_new" {
 		capabilities.Start = "with changes only; consume: capture_all also reads existing rows"

@@ -237,7 +237,7 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 
 	return route.SourceCapabilities{
 		Start:  start,
-		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, Versioned: true, DeleteKey: "_id", Locality: route.Shared,
+		Resume: route.ResumeAtPosition, EndsItself: c.Consume == consumeSnapshot, OneResult: c.Consume == consumeSnapshot, Versioned: true, DeleteKey: "_id", Locality: route.Shared,
 		// Documents have no numbers, so a document that is read again gets another one.
 		StableIdentity: c.Consume == consumeNew,
 		CountsRows:     c.Consume == consumeAll,

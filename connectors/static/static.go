@@ -92,6 +92,7 @@ func Type() connectors.Type {
 					Resume:           route.ResumeAtPosition,
 					NumberedPosition: true,
 					EndsItself:       true,
+					OneResult:        true,
 					Previewable:      true,
 					Locality:         route.Shared,
 				}

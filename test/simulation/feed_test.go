@@ -150,6 +150,10 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 			continue
 		}
 
+		if r.claim.Spec.ExitOnEmpty {
+			return nil, connectors.ErrEndOfInput
+		}
+
 		select {
 		case <-grown:
 		case <-ctx.Done():

@@ -70,6 +70,8 @@ func (l *ledger) runTxn(ops []lease.Op, run func() (lease.Result, error)) (lease
 			if owner, err := lease.Decode[lease.Owner](op.Value); err == nil {
 				l.checkOwner(op.Key, owner, before[op.Key])
 			}
+		case l.w.almanac != nil && strings.HasPrefix(op.Key, l.keys.Routes()):
+			l.w.almanac.checkRoute(op.Value)
 		case op.Key == l.keys.Scheduler():
 			if leader, err := lease.Decode[lease.Leader](op.Value); err == nil {
 				l.checkTerm(leader)

@@ -71,6 +71,10 @@ func (w *world) startNode(name string) {
 			return node, err
 		},
 	}
+	if w.almanac != nil {
+		cfg.WallClock = w.almanac.newClock()
+	}
+
 	if !process.isOld {
 		cfg.AskPeer = process.askPeer
 	}

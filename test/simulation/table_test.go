@@ -143,6 +143,10 @@ func (t *table) commitRows(key, session string, swap connectors.Swap, rows []int
 			t.w.failf("epoch %d commits %v to %s after a purge has begun to remove things", swap.Record.Epoch, rows, key)
 		}
 
+		if t.w.almanac != nil {
+			t.w.almanac.checkCommit(key, swap.Record.Series, rows)
+		}
+
 		if t.series[key] != swap.Record.Series {
 			t.series[key], t.rows[key] = swap.Record.Series, nil
 		}

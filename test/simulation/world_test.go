@@ -50,6 +50,8 @@ type world struct {
 	routes   []*simRoute
 	// generated replaces routes, bucket and table in a history of a generated route.
 	generated *generated
+	// almanac judges the runs of a scheduled route; nil if there is none.
+	almanac *almanac
 
 	faulty atomic.Bool // calls may fail
 	alive  map[string]*process

@@ -51,6 +51,12 @@ func (c *Client) Pause(ctx context.Context, name string) error {
 	return c.call(ctx, http.MethodPost, routePath(name, "/pause"), nil, nil)
 }
 
+// Trigger asks for a run of a scheduled route.
+func (c *Client) Trigger(ctx context.Context, name string) (v api.Triggered, err error) {
+	err = c.call(ctx, http.MethodPost, routePath(name, "/trigger"), nil, &v)
+	return v, err
+}
+
 // Resume undoes Pause.
 func (c *Client) Resume(ctx context.Context, name string) error {
 	return c.call(ctx, http.MethodPost, routePath(name, "/resume"), nil, nil)

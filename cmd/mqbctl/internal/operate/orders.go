@@ -135,7 +135,7 @@ func checkMoved(ctx context.Context, cl *client.Client, route, partition, to str
 			return nil
 		}
 
-		if l.State == lease.StatePaused || l.Asleep || l.Retired {
+		if l.State == lease.StatePaused || l.State == lease.StateScheduled || l.Asleep || l.Retired {
 			return nil // the partition moves when it next runs
 		}
 

@@ -319,6 +319,10 @@ func ExplainCommand(c *cli.App) *cobra.Command {
 						fmt.Fprintf(w, "  %s\n", line)
 					}
 
+					if r.Schedule != "" {
+						fmt.Fprintf(w, "  schedule: %s\n", r.Schedule)
+					}
+
 					if r.Outage != "" {
 						fmt.Fprintf(w, "  in an outage of etcd: %s\n", r.Outage)
 					}

@@ -28,7 +28,7 @@ func linkedRoutes(scope *connectors.Scope, list []catalog.Explanation) map[strin
 
 func (l *LocalRun) exitsOnEmpty(spec *route.Spec) bool {
 	_, isLinked := l.linked[spec.Name]
-	return !l.follow && !isLinked
+	return !l.follow && !isLinked && spec.Schedule == nil
 }
 
 // isComplete reports whether all routes have ended, and the linked ones have nothing left to write.

@@ -60,6 +60,7 @@ func Command(c *cli.App) *cobra.Command {
 		Short: "Run the routes of a file without a cluster",
 		Long: `Run the routes of a file in this process, without a cluster. The command ends when it
 has read all inputs to their end. With --follow, it waits for new records instead.
+A route with a schedule runs once now, or with --follow at the times of its schedule.
 
 Positions are kept in --data-dir. To continue after an interrupt, run the same command
 again. To read records again, use mqbctl checkpoint reset or set with --data-dir.`,
@@ -192,6 +193,10 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 		return false, err
 	}
 
+	if err := l.startSchedules(ctx, list); err != nil {
+		return false, err
+	}
+
 	l.reportGuarantees(list)
 	read, err := l.runNode(ctx, node)
 	return read > 0, err
@@ -213,11 +218,14 @@ type LocalRun struct {
 	intakes  []string                 // the routes with an outbox
 	rollAges map[string]time.Duration // see progress
 	catalog  *catalog.Catalog
+	// scheduled are the routes with a schedule.
+	scheduled []string
 
 	mu       sync.Mutex
 	draining bool
 	left     []actors.Run   // partitions that stopped while draining
 	slept    []partitionKey // partitions that have ended, and whose files are gone
+	rested   Summary        // the counts of scheduled runs that have ended
 }
 
 // reportGuarantees names the guarantee of each route on standard error. A copy only logs it, and so does a run
@@ -270,8 +278,14 @@ func (l *LocalRun) runNode(ctx context.Context, node *host.Node) (read int64, er
 		}
 	}
 
+	if end == allEnded {
+		err = l.endSchedules(hard, sum)
+	}
+
 	_ = node.Close() // the positions are durable already
-	return sum.Read, l.reportResult(sum, end)
+	l.addRested(&sum)
+
+	return sum.Read, cmp.Or(l.reportResult(sum, end), err)
 }
 
 // drainNode stops the node and returns a summary that includes its last commits.
@@ -309,6 +323,8 @@ func (l *LocalRun) onPartitionLeft(r actors.Run) {
 		l.slept = append(l.slept, partitionKey{r.Status.Route, r.Status.Partition})
 	case r.Sleeps == 0 && l.draining:
 		l.left = append(l.left, r)
+	case r.Sleeps == 0 && l.follow && slices.Contains(l.scheduled, r.Status.Route):
+		l.keepCounts(r)
 	}
 }
 
@@ -368,7 +384,10 @@ func (l *LocalRun) watchProgress(ctx context.Context, node *host.Node, tree *act
 			return s, allEnded
 		}
 
-		p.Update(s, runs, time.Now())
+		shown := s
+		l.addRested(&shown)
+		p.Update(shown, runs, time.Now())
+
 		if within := l.Options.ConnectTimeout; within > 0 && s.firstError() != "" && s.Read == 0 && !s.running && time.Since(began) >= within {
 			return s, neverConnected
 		}

@@ -23,6 +23,7 @@ func (c *Endpoint) SinkCapabilities() route.SinkCapabilities {
 
 	out := route.SinkCapabilities{
 		Repeat: route.RepeatByTransaction, UsesFencedGate: true, Durable: true, Locality: locality, System: c.SystemName(), Inbox: true, Load: c.Loads(),
+		Replaces: c.LoadMode == "replace",
 		// A dead-letter table has a unique id. With columns, the configured key prevents duplicates.
 		LettersOnce: c.InsertQuery == "" && (c.Columns == "" || c.Key != nil),
 		Why:         c.Dialect().Phrases().Commit,

@@ -39,7 +39,7 @@ func (c *Endpoint) validateQuery() []error {
 func queryCapabilities(locality route.Locality) route.SourceCapabilities {
 	return route.SourceCapabilities{
 		Resume: route.ResumeAtPosition, StableIdentity: true, Mutable: true, CountsRows: true, Changing: true,
-		EndsItself: true, Previewable: true, Locality: locality, TimeHint: "put the range into the query",
+		EndsItself: true, OneResult: true, Previewable: true, Locality: locality, TimeHint: "put the range into the query",
 		Why: "the query may return other rows when it runs again",
 	}
 }

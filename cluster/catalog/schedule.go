@@ -1,0 +1,40 @@
+package catalog
+
+import (
+	"context"
+	"time"
+
+	"github.com/mqbridge/mqb/lease"
+)
+
+// Trigger asks for a run of a scheduled route. It begins as soon as the current one, if any, has ended or is blocked.
+// Trigger returns the number that the run will have.
+func (c *Catalog) Trigger(ctx context.Context, name string) (uint64, error) {
+	entry, def, err := c.getDefinition(ctx, name)
+
+	switch {
+	case err != nil:
+		return 0, err
+	case def.Spec.Schedule == nil:
+		return 0, &Refusal{Route: name, Reason: "it has no schedule", Hint: "to read its input again, use mqbctl checkpoint reset"}
+	case !def.Spec.Enabled:
+		return 0, &Refusal{Route: name, Reason: "it has enabled: false", Hint: "enable it in its file, and apply that"}
+	case entry.Route.Paused:
+		return 0, &Refusal{Route: name, Reason: "it is paused", Hint: "run mqbctl resume " + name + " first"}
+	}
+
+	entry, err = c.updateRoute(ctx, name, func(route *lease.Route) { route.Runs.Requested = true })
+	return max(entry.Route.Runs.Current.Number, entry.Route.Runs.Last.Number) + 1, err
+}
+
+// EndRun records that the run of a scheduled route is complete. It is for a process that runs its routes once,
+// and whose node therefore leaves the runs open.
+func (c *Catalog) EndRun(ctx context.Context, name string) error {
+	_, err := c.updateRoute(ctx, name, func(route *lease.Route) {
+		if route.Runs.Requested = false; route.Runs.IsRunning() {
+			route.Runs.End(time.Now(), false)
+		}
+	})
+
+	return err
+}

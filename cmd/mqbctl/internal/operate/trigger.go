@@ -1,0 +1,32 @@
+package operate
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+)
+
+// TriggerCommand returns mqbctl trigger.
+func TriggerCommand(c *cli.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "trigger ROUTE",
+		Short: "Start a run of a scheduled route now",
+		Long: `Start a run of a scheduled route now. The times of its schedule stay as they are.
+
+If a run is in progress, the new one begins after it. If that run is blocked, it ends
+as failed. mqbctl routes shows how a run went.`,
+		Args: cli.ExactArgs(1),
+		RunE: c.WithClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
+			v, err := cl.Trigger(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+
+			return c.Print(v, func(w io.Writer) { fmt.Fprintf(w, "%s: run %d is requested\n", cli.SafeText(v.Route), v.Run) })
+		}),
+	}
+}
