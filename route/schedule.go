@@ -95,7 +95,9 @@ func (d *decoder) decodeSchedule(n *node, spec *Spec, keys *routeKeys) {
 		d.warnAt(n.findEntry("schedule"), "the source of route "+spec.Name+" keeps its log between two runs, which needs room on its disk")
 	}
 
-	d.checkRunFiles(place, spec)
+	if !d.isStored { // FillRun may have replaced its variables
+		d.checkRunFiles(place, spec)
+	}
 }
 
 // checkRunFiles makes sure that a run which reads everything has files of its own. It would stop at those of the run before.

@@ -18,8 +18,9 @@ var (
 
 // Schedule describes the runs of a route that has a schedule. Its times are from the clock of the scheduler's node.
 type Schedule struct {
-	// Text is the expression with its zone, and what a run reads.
-	Text string `json:"text"`
+	// Times is the expression with its zone. Reads is all or new.
+	Times string `json:"times"`
+	Reads string `json:"reads"`
 	// Next is zero until the scheduler has seen the schedule. If it has passed, a run is waiting for its turn.
 	Next time.Time `json:"next,omitzero"`
 	// Requested is true if a run was triggered and hasn't begun.
@@ -47,11 +48,15 @@ func (s *Server) triggerRoute(r *http.Request) (any, error) {
 
 // scheduleOf returns nil for a route without a schedule.
 func scheduleOf(runs lease.Runs, about About) *Schedule {
-	if about.Schedule == "" {
+	if about.Schedule == nil {
 		return nil
 	}
 
-	schedule := &Schedule{Text: about.Schedule, Next: runs.Next, Requested: runs.Requested, Succeeded: runs.Succeeded}
+	schedule := &Schedule{Times: about.Schedule.String(), Reads: "new", Next: runs.Next, Requested: runs.Requested, Succeeded: runs.Succeeded}
+	if about.Schedule.ReadsAll {
+		schedule.Reads = "all"
+	}
+
 	if runs.IsRunning() {
 		schedule.Current = &runs.Current
 	}
@@ -66,40 +71,43 @@ func scheduleOf(runs lease.Runs, about About) *Schedule {
 // isResting reports whether a route waits for its next run.
 func (s *Snapshot) isResting(name string, about About) bool {
 	route := s.Routes[name]
-	return about.Schedule != "" && about.Enabled && !route.Paused && !route.Runs.IsRunning()
+	return about.Schedule != nil && about.Enabled && !route.Paused && !route.Runs.IsRunning()
 }
 
-// Describe says how the last run went, and when the next one begins, in the zone of now.
-func (s *Schedule) Describe(now time.Time) (last, next string) {
-	format := func(at time.Time) string { return at.In(now.Location()).Format("2006-01-02 15:04:05 MST") }
-
+// DescribeLast says when the last run began, and how it went.
+func (s *Schedule) DescribeLast(zone *time.Location) string {
 	switch run := s.Last; {
 	case run == nil:
-		last = "none has ended yet"
+		return "none"
 	case run.Failed && s.Succeeded.IsZero():
-		last = format(run.Began) + ", failed"
+		return formatRunTime(run.Began, zone) + ", failed"
 	case run.Failed:
-		last = format(run.Began) + ", failed; the last complete one ended at " + format(s.Succeeded)
+		return formatRunTime(run.Began, zone) + ", failed (the last complete one ended " + formatRunTime(s.Succeeded, zone) + ")"
 	default:
-		last = format(run.Began) + ", complete after " + max(run.Ended.Sub(run.Began).Round(time.Second), time.Second).String()
+		return formatRunTime(run.Began, zone) + ", complete after " + max(run.Ended.Sub(run.Began).Round(time.Second), time.Second).String()
 	}
+}
 
-	switch isDue := s.Requested || !s.Next.IsZero() && !s.Next.After(now); {
-	case isDue && s.Current != nil:
-		next = "when the current one ends"
-	case isDue:
-		next = "due now"
-	case s.Next.IsZero():
+// DescribeNext says when the next run begins, in the zone of now.
+func (s *Schedule) DescribeNext(now time.Time) string {
+	next := formatRunTime(s.Next, now.Location())
+	if s.Requested {
+		next = "requested"
+	} else if s.Next.IsZero() {
 		next = "not planned yet"
-	default:
-		next = format(s.Next)
+	} else if !s.Next.After(now) {
+		next = "due since " + next
 	}
 
 	if s.Current != nil {
-		next += "; the current one began at " + format(s.Current.Began)
+		next += ", after the run that began " + formatRunTime(s.Current.Began, now.Location())
 	}
 
-	return last, next
+	return next
+}
+
+func formatRunTime(at time.Time, zone *time.Location) string {
+	return at.In(zone).Format("2006-01-02 15:04:05 MST")
 }
 
 func collectSchedules(ch chan<- prometheus.Metric, schedules map[string]lease.Runs) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
 )
 
 // About is the part of a route's spec that the views need.
@@ -23,8 +24,8 @@ type About struct {
 	HasDLQ, IsSync bool
 	HasGroups      bool
 	Error          string
-	// Schedule describes the schedule, or is "".
-	Schedule string
+	// Schedule is nil unless the route has one.
+	Schedule *route.Schedule
 
 	InputTitle, OutputTitle string
 }

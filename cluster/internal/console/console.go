@@ -57,6 +57,7 @@ func (cfg Config) Handler(calls http.Handler) http.Handler {
 		"GET /routes/{route}":            showRoute,
 		"GET /routes/{route}/groups":     showGroups,
 		"POST /routes/{route}/pause":     pauseRoute,
+		"POST /routes/{route}/trigger":   triggerRoute,
 		"POST /routes/{route}/resume":    resumeRoute,
 		"GET /routes/{route}/rollback":   confirmRollback,
 		"POST /routes/{route}/rollback":  rollBack,

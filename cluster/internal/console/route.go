@@ -84,6 +84,13 @@ func resumeRoute(v *visit) error {
 	return v.changeRoute(v.api.Resume, "The route resumes at its position.")
 }
 
+func triggerRoute(v *visit) error {
+	return v.changeRoute(func(ctx context.Context, name string) error {
+		_, err := v.api.Trigger(ctx, name)
+		return err
+	}, "A run is requested.")
+}
+
 func (v *visit) changeRoute(call func(context.Context, string) error, result string) error {
 	name := v.r.PathValue("route")
 	if err := call(v.ctx, name); err != nil {

@@ -68,6 +68,12 @@ func (r routeRow) urgency() int {
 	return 4
 }
 
+// LastRun describes the last run of the route's schedule.
+func (r routeRow) LastRun() string { return r.Schedule.DescribeLast(time.UTC) }
+
+// NextRun describes the next run of the route's schedule.
+func (r routeRow) NextRun() string { return r.Schedule.DescribeNext(time.Now().UTC()) }
+
 // CatchUp says when the lag will be gone.
 func (r routeRow) CatchUp() string {
 	switch {
@@ -84,7 +90,7 @@ func (r routeRow) CatchUp() string {
 
 func toneOf(state lease.State) string {
 	switch state {
-	case lease.StateRunning, lease.StateDone:
+	case lease.StateRunning, lease.StateDone, lease.StateScheduled:
 		return toneOK
 	case lease.StatePaused, lease.StateDraining, lease.StateAcquiring, lease.StateClaiming, lease.StateOpening, lease.StateUnassigned:
 		return toneIdle

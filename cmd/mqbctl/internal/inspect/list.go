@@ -181,6 +181,7 @@ func RoutesTable(w io.Writer, routes []api.Route) {
 		fmt.Fprintln(w, "\nno routes yet: add them with mqbctl apply FILE")
 	}
 
+	printSchedules(w, routes, time.Now())
 	printHeadline(w, routes)
 	for _, r := range routes {
 		printTrouble(w, r, time.Now())
