@@ -53,6 +53,7 @@ func partitionIDs(size int) []string {
 type fakeSourceConfig struct {
 	Name     string `yaml:"name"`
 	Split    string `yaml:"split"`
+	Ends     bool   `yaml:"ends"`
 	Locality string `yaml:"locality" default:"shared"`
 }
 
@@ -65,7 +66,8 @@ func (i *inventory) registry() *connectors.Registry {
 		EndpointType: route.EndpointType{
 			Name: "listed", NewConfig: func() any { return new(fakeSourceConfig) },
 			Source: func(config any) route.SourceCapabilities {
-				return route.SourceCapabilities{Locality: route.Locality(config.(*fakeSourceConfig).Locality), Split: config.(*fakeSourceConfig).Split}
+				return route.SourceCapabilities{Locality: route.Locality(config.(*fakeSourceConfig).Locality), Split: config.(*fakeSourceConfig).Split,
+					EndsItself: config.(*fakeSourceConfig).Ends}
 			},
 		},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {

@@ -79,9 +79,9 @@ type SourceCapabilities struct {
 	Start string
 	// EndsItself: the source has an end (files, static); exit_on_empty ends there.
 	EndsItself bool
-	// OneResult: the input is the answer to a question, such as a query. Nothing is added after its end, so each
-	// scheduled run reads it from the start.
-	OneResult bool
+	// OneResult: the input is the answer to a question, such as a query, so scheduled runs read it from the start.
+	// Extends: they may also continue after its end.
+	OneResult, Extends bool
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of
 	// orders by id", or is "". The source is then a connectors.Splitter. No position outlasts a change of it.
 	Split string

@@ -76,8 +76,7 @@ func (d *decoder) decodeSchedule(n *node, spec *Spec, keys *routeKeys) {
 	}
 
 	source, sink := d.sourceOf(spec), OutputCapabilities(spec, d.types)
-	needsAll := source.OneResult || sink.Replaces
-	spec.Schedule = &Schedule{times: times, ReadsAll: keys.Schedule.Read == readAll || keys.Schedule.Read == "" && needsAll}
+	spec.Schedule = &Schedule{times: times, ReadsAll: keys.Schedule.Read == readAll || keys.Schedule.Read == "" && (source.OneResult || sink.Replaces)}
 	spec.ExitOnEmpty = true
 
 	switch input := spec.Input.Type; {
@@ -87,8 +86,8 @@ func (d *decoder) decodeSchedule(n *node, spec *Spec, keys *routeKeys) {
 		d.fail(place, "schedule", "cannot be combined with a shared outbox", "remove delivery_mode: the input keeps its records while the output is down")
 	case source.Locality == EveryNode || source.Resume == ResumeNever && !source.EndsItself:
 		d.fail(place, "schedule", input+" would miss what arrives between two runs", "let one route write to a table or a topic, and schedule a second one that reads it")
-	case needsAll && keys.Schedule.Read == readNew:
-		d.fail(place, "schedule.read", "new has no meaning for an input that is read as a whole, or with load_mode: replace", "remove it, or read a table by cursor_column and append")
+	case keys.Schedule.Read == readNew && (source.OneResult && !source.Extends || sink.Replaces):
+		d.fail(place, "schedule.read", "new needs an input that can continue after its end, and an output without load_mode: replace", "remove it")
 	case spec.Schedule.ReadsAll && (source.Resume == ResumeByRedelivery || source.Direct || source.HoldsLog && !source.EndsItself):
 		d.fail(place, "schedule.read", input+" cannot be read again from its start", "set read: new")
 	case source.HoldsLog && !source.EndsItself:
@@ -112,7 +111,7 @@ func (d *decoder) checkRunFiles(place *node, spec *Spec) {
 		}
 
 		if config := leg.Endpoint.source.findEntry(leg.Endpoint.Type); config != nil && leg.Through == nil {
-			inPath = countRunVariables(config.value)
+			inPath = countTexts(config.value, runDate) + countTexts(config.value, runTime)
 		}
 
 		if inPath == 0 && (repeat == RepeatByName || spec.ExistingParts != "skip") {
@@ -126,19 +125,20 @@ func (d *decoder) checkRunFiles(place *node, spec *Spec) {
 		}
 	}
 
-	if countRunVariables(spec.source) > inPath {
-		d.fail(place, "schedule", "${run:…} only names the files of a route's single output, and needs read: all", "remove it elsewhere, "+example)
+	if countTexts(spec.source, runPrefix) > inPath {
+		d.fail(place, "schedule", "only "+runDate+" and "+runTime+" exist, and they name the files of a route's single output", "use them there with read: all, "+example)
 	}
 }
 
-func countRunVariables(n *node) int {
-	count := strings.Count(n.text, runPrefix)
+// countTexts counts a text in all values of a node.
+func countTexts(n *node, text string) int {
+	count := strings.Count(n.text, text)
 	for _, item := range n.items {
-		count += countRunVariables(item)
+		count += countTexts(item, text)
 	}
 
 	for _, e := range n.entries {
-		count += countRunVariables(e.value)
+		count += countTexts(e.value, text)
 	}
 
 	return count

@@ -162,6 +162,7 @@ func (r *Read) capabilities() route.SourceCapabilities {
 	}
 	if r != nil {
 		c.EndsItself, c.Condition = r.Stream != "sse", conditions[r.paging()]
+		c.OneResult, c.Extends = c.EndsItself, slices.Contains([]paging{byOffset, byItem, byResponse}, r.paging())
 	}
 
 	return c

@@ -73,5 +73,9 @@ func (l *LocalRun) addRested(s *Summary) {
 	defer l.mu.Unlock()
 
 	s.Counters, s.Bytes = s.Counters.Add(l.rested.Counters), s.Bytes+l.rested.Bytes
-	s.Records, s.Read = s.Counters.Written, s.Counters.Read
+	s.Records, s.Read = s.Records+l.rested.Counters.Written, s.Read+l.rested.Counters.Read
+
+	if s.Seconds > 0 {
+		s.Rate = float64(s.Records) / s.Seconds
+	}
 }

@@ -1,0 +1,43 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
+)
+
+func TestARunUsesUpTheTimesUntilNow(t *testing.T) {
+	t.Parallel()
+
+	spec, err := route.DecodeRoute("r", "input: {listed: {ends: true}}\noutput: {sunk: {}}\nschedule: 0 3 * * *\n", new(inventory).registry())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	at := func(text string) time.Time {
+		parsed, _ := time.Parse("2006-01-02 15:04:05", text)
+		return parsed
+	}
+
+	for name, c := range map[string]struct {
+		last, next, now    string
+		wantTime, wantNext string
+		isManual           bool
+	}{
+		"on time":                 {"", "2027-01-04 03:00:00", "2027-01-04 03:00:01", "2027-01-04 03:00:00", "2027-01-05 03:00:00", false},
+		"a year was missed":       {"", "2026-01-04 03:00:00", "2027-01-04 02:00:00", "2027-01-03 03:00:00", "2027-01-04 03:00:00", false},
+		"requested":               {"", "2027-01-04 03:00:00", "2027-01-04 01:00:00", "2027-01-04 01:00:00", "2027-01-04 03:00:00", true},
+		"twice in one second":     {"2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-05 03:00:00", true},
+		"this clock is behind":    {"2027-01-04 03:00:00", "2027-01-05 03:00:00", "2027-01-04 02:50:00", "2027-01-04 03:00:01", "2027-01-05 03:00:00", true},
+		"a clock was years ahead": {"2099-01-01 03:00:00", "2099-01-02 03:00:00", "2027-01-04 02:50:00", "2027-01-04 02:50:00", "2027-01-04 03:00:00", true},
+	} {
+		runs := lease.Runs{Next: at(c.next), Requested: true, Last: lease.ScheduledRun{Number: 4, Time: at(c.last)}}
+		run := startRun(&runs, spec.Schedule, at(c.now))
+
+		if run.Number != 5 || !run.Time.Equal(at(c.wantTime)) || run.Manual != c.isManual || !runs.Next.Equal(at(c.wantNext)) || runs.Requested {
+			t.Errorf("%s: %+v", name, runs)
+		}
+	}
+}
