@@ -245,7 +245,7 @@ func (s *Snapshot) unassignedReason(p partitionKey, about About) (lease.State, s
 	case !about.Enabled:
 		return lease.StatePaused, "enabled: false"
 	case s.isResting(p.route, about):
-		return lease.StateScheduled, "waits for the next run"
+		return lease.StateScheduled, ""
 	case len(s.Nodes) == 0:
 		return lease.StateUnassigned, "no live nodes"
 	case pin != "":

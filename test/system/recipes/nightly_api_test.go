@@ -65,7 +65,7 @@ func TestNightlyAPI(t *testing.T) {
 	server := httptest.NewServer(api)
 	t.Cleanup(server.Close)
 
-	database := harness.Postgres(t)
+	database := harness.Postgres(t).NewDatabase(t)
 	r := loadRecipe(t, "nightly-api", "https://api.example.com", server.URL, "https://login.example.com", server.URL, "postgres://mqb@localhost/shop", database)
 	r.env = append(r.env, "CLIENT_SECRET=sesame")
 
