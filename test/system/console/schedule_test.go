@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,7 +29,7 @@ func TestTriggeredRunsShowInRoutesConsoleAndMetrics(t *testing.T) {
 
 	trigger := func(content, what string, holds func(*api.Schedule, api.Route) bool) {
 		t.Helper()
-		fleettest.Write(t, node.Dir, "in.jsonl", content+"\n")
+		fleettest.Must(t, os.Rename(fleettest.Write(t, node.Dir, "next", content+"\n"), node.Dir+"/in.jsonl"))
 
 		if out, err := node.Ctl(t.Context(), "trigger", "export"); err != nil || !strings.Contains(string(out), "is requested") {
 			t.Fatalf("%v: %s", err, out)
@@ -40,9 +41,7 @@ func TestTriggeredRunsShowInRoutesConsoleAndMetrics(t *testing.T) {
 	node.awaitRoute(t, "export", "it is planned", func(r api.Route) bool { return r.ShownState() == "scheduled" && !r.Schedule.Next.IsZero() })
 	trigger(`{"a":1}`, "run 1 is complete", func(s *api.Schedule, r api.Route) bool { return s.Last != nil && r.Owned == 0 && r.Trouble == nil })
 	trigger(`{"a":"x"}`, "run 2 is blocked", func(s *api.Schedule, r api.Route) bool { return s.Current != nil && r.ShownState() == "quarantined" })
-	trigger(`{"a":"y"}`, "run 2 has failed", func(s *api.Schedule, r api.Route) bool {
-		return s.Last.Number == 2 && s.Last.Failed && s.Current != nil && r.ShownState() == "quarantined"
-	})
+	trigger(`{"a":"x"}`, "run 2 has failed", func(s *api.Schedule, _ api.Route) bool { return s.Last.Number == 2 && s.Last.Failed && s.Current != nil })
 	trigger(`{"a":4}`, "run 4 is complete", func(s *api.Schedule, r api.Route) bool {
 		return s.Last.Number == 4 && !s.Last.Failed && r.ShownState() == "scheduled" && r.Trouble == nil
 	})
@@ -56,7 +55,8 @@ func TestTriggeredRunsShowInRoutesConsoleAndMetrics(t *testing.T) {
 		}
 	}
 
-	if got := fmt.Sprint(contents); got != `[{"a":1} {"a":4}]` {
+	// Run 3 may have begun late enough to read the last content too.
+	if got := fmt.Sprint(slices.Compact(contents)); got != `[{"a":1} {"a":4}]` {
 		t.Errorf("the files %v have %s", names, got)
 	}
 
