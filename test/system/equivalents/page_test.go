@@ -19,12 +19,14 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // row is the configuration in a row of the page. input and output are the content of their mappings, or "".
 type row struct {
 	input, output string
+	schedule      string // with its key
 	steps         []string
 }
 
 // route returns a route file, with the given endpoints where the row has none.
 func (r row) route(input, output string) string {
-	text := "routes:\n  r:\n    exit_on_empty: true\n    output: {" + cmp.Or(r.output, output) + "}\n    input:\n      " + cmp.Or(r.input, input) + "\n"
+	text := fmt.Sprintf("routes:\n  r:\n    %s\n    output: {%s}\n    input:\n      %s\n",
+		cmp.Or(r.schedule, "exit_on_empty: true"), cmp.Or(r.output, output), cmp.Or(r.input, input))
 	if r.steps != nil {
 		text += "      steps:\n        - " + strings.Join(r.steps, "\n        - ") + "\n"
 	}
@@ -58,6 +60,8 @@ func parsePage(page string) (map[string]row, error) {
 			switch match := endpointPattern.FindStringSubmatch(text); {
 			case span != "`"+text+"`" || strings.Contains(text, "`"):
 				return nil, fmt.Errorf("%s: a configuration must be alone in the last cell", name)
+			case strings.HasPrefix(text, "schedule: "):
+				r.schedule = text
 			case match == nil:
 				r.steps = append(r.steps, text)
 			case match[1] == "input":

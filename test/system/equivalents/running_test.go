@@ -99,6 +99,8 @@ var runningCases = map[string]func(t *trial){
 		t.expect("joined", `{"parent_id":"a1","article":{"title":"T"}}`)
 		t.expect("waiting", `{"parent_id":"a2","article":null}`)
 	},
+	"generate with http": func(t *trial) { t.expectRuns("@every 60s", `{"downloads":789}`) },
+	"jira":               func(t *trial) { t.expectRuns("@every 30s", `{"key":"D-1"}`, `{"key":"D-2"}`, `{"key":"D-3"}`) },
 	"ollama_embeddings": func(t *trial) {
 		t.runOn(`{"title":"T","body":"b"}`)
 		t.expect("/ollama/embeddings", `{"model":"nomic-embed-text","input":["T b"]}`)

@@ -98,8 +98,8 @@ var sampleCases = map[string]samples{
 func TestStepsOnSamples(t *testing.T) {
 	t.Parallel()
 	runCases(t, sampleCases, func(t *testing.T, r row, c samples) {
-		if r.input != "" || r.output != "" {
-			t.Fatal("samples can't test an input or an output")
+		if r.input != "" || r.output != "" || r.schedule != "" {
+			t.Fatal("samples can test only steps")
 		}
 
 		tests := strings.NewReplacer("GIVEN", c.given, "EXPECT", c.expect).Replace("tests:\n  - given: [GIVEN]\n    expect: [EXPECT]\n")

@@ -100,6 +100,24 @@ var serverCases = map[string]func(t *serverTrial){
 		t.expect("masked", `{"id":1,"email":"****"}`)
 		t.expect("others", `{"id":2,"email":"d@e.f"}`)
 	},
+	"cache with set": func(t *serverTrial) {
+		const article = `{"article":{"id":"a1","title":"T"}}`
+		redis := t.useRedis()
+		t.runOn(article)
+
+		stored, err := redis.Must(t, "GET", "article:a1").ToString()
+		must(t.T, err)
+		t.equal("the key", []string{stored}, article)
+
+		if seconds, err := redis.Must(t, "TTL", "article:a1").AsInt64(); err != nil || seconds < 167*3600 || seconds > 168*3600 {
+			t.Errorf("the key expires in %d seconds (%v)", seconds, err)
+		}
+	},
+	"cache with get": func(t *serverTrial) {
+		t.useRedis().Must(t, "SET", "article:a2", `{"title":"T"}`)
+		t.runOn(`{"parent_id":"a2"}`, `{"parent_id":"a3"}`)
+		t.expect("out", `{"parent_id":"a2","parent":{"title":"T"}}`, `{"parent_id":"a3","parent":null}`)
+	},
 	"http_server with sql_raw": func(t *serverTrial) {
 		address := fmt.Sprint("127.0.0.1:", harness.FreePort(t))
 		t.fill = append(t.fill, "127.0.0.1:8080", address, "exit_on_empty: true", "exit_on_empty: false")
@@ -199,6 +217,13 @@ type serverTrial struct {
 	*trial
 	broker   *harness.KafkaBroker
 	database string
+}
+
+func (t *serverTrial) useRedis() *harness.RedisServer {
+	redis := harness.StartRedis(t)
+	t.fill = append(t.fill, "redis_keys: {", fmt.Sprintf("redis_keys: {url: %q, ", redis.URL()))
+
+	return redis
 }
 
 func record(topic, value string) *kgo.Record {

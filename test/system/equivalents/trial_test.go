@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // trial runs a row on a node. Each {ref: NAME} is a file, and each host under .example is the test's own service.
@@ -89,12 +90,34 @@ func (t *trial) runOn(records ...string) {
 	t.run(fmt.Sprintf("file: {path: %q, format: raw}", path))
 }
 
-// answers are those of the services, by path.
+// expectRuns lets a schedule run each second, and checks the records of its first two runs.
+func (t *trial) expectRuns(interval string, want ...string) {
+	t.Helper()
+	t.fill = append(t.fill, interval, "@every 1s", "ref: out", `http: {url: "https://out.example/records"}`)
+	t.start("")
+
+	var got []string
+	harness.Eventually(t, patience, func() error {
+		if got = t.written("/out/records"); len(got) < 2*len(want) {
+			return fmt.Errorf("only %s has arrived", got)
+		}
+
+		return nil
+	})
+	t.equal("two runs", got[:2*len(want)], slices.Repeat(want, 2)...)
+}
+
+// answers are those of the services, by path and query.
 var answers = map[string]string{
 	"/nlp/claims":      `{"claims":["dogs"]}`,
 	"/nlp/fake":        `{"fake_news_rank":0.8}`,
 	"/nlp/hyperbole":   `[{"hyperbole_rank":0.7},{"hyperbole_rank":0.1}]`,
 	"/cms/articles/a1": `{"title":"T"}`,
+	"/brew/formula":    `{"downloads":789}`,
+
+	"/jira/search?startAt=0&maxResults=50": `{"issues":[{"key":"D-1"},{"key":"D-2"}]}`,
+	"/jira/search?startAt=2&maxResults=50": `{"issues":[{"key":"D-3"}]}`,
+	"/jira/search?startAt=3&maxResults=50": `{"issues":[]}`,
 }
 
 // ServeHTTP lets a record such as {"first":400} choose the status of the host first.example.
@@ -116,7 +139,7 @@ func (t *trial) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(r.URL.Path, "/embeddings"):
 		_, _ = io.WriteString(w, `{"data":[{"index":0,"embedding":[0.5,1]}]}`)
 	default:
-		_, _ = io.WriteString(w, answers[r.URL.Path])
+		_, _ = io.WriteString(w, answers[r.URL.RequestURI()])
 	}
 }
 
