@@ -48,6 +48,7 @@ var takesTemplates = map[string]string{
 	"deduplication":   "key",
 	"filter":          "expression",
 	"lookup":          "cache.key entries.cache.key entries.get entries.metadata entries.payload get metadata payload",
+	"parse":           "from pattern",
 	"replace":         "pattern with",
 	"schema_registry": "key.schema key.subject schema subject",
 	"set":             "values",

@@ -23,7 +23,7 @@ func Types() []connectors.MiddlewareType {
 	return []connectors.MiddlewareType{
 		typeOf[dropConfig]("drop"), typeOf[keepConfig]("keep"), typeOf[renameConfig]("rename"), typeOf[setConfig]("set"),
 		typeOf[castConfig]("cast"), typeOf[hashConfig]("hash"), typeOf[maskConfig]("mask"), typeOf[replaceConfig]("replace"),
-		typeOf[parseDateConfig]("parse_date"), typeOf[formatDateConfig]("format_date"),
+		typeOf[parseConfig]("parse"), typeOf[parseDateConfig]("parse_date"), typeOf[formatDateConfig]("format_date"),
 		typeOf[setMetadataConfig]("set_metadata"), typeOf[removeMetadataConfig]("remove_metadata"),
 		typeOf[setKeyConfig]("set_key"), typeOf[removeKeyConfig]("remove_key"), typeOf[splitConfig]("split"),
 		typeOf[changeColumnsConfig]("change_columns"), typeOf[setTombstoneConfig]("set_tombstone"), typeOf[onTombstoneConfig]("on_tombstone"),

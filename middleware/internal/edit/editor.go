@@ -34,6 +34,7 @@ type record struct {
 	// isLenient makes a value null if it can't be converted. That is for values that no output stores:
 	// the old ones of an update, and the placeholders of a delete.
 	isLenient bool
+	takesText bool // the payload may be anything
 
 	found   []bool // for each field of the step
 	isInKey bool   // the message's key contains a value that the step hides
@@ -46,7 +47,7 @@ func (r *record) load(b *message.Batch, i int) error {
 	r.isLenient = row.Op == message.OpDelete && row.Table != nil && !row.Table.FullBefore
 	clear(r.found)
 
-	if !jsontext.Valid(payload) || !isContainer(r.payload) {
+	if !r.takesText && (!jsontext.Valid(payload) || !isContainer(r.payload)) {
 		return jsonfield.NotAnObject(payload)
 	}
 
