@@ -16,6 +16,9 @@ type Config = fileconfig.Config
 // CSVConfig says how to read and write csv.
 type CSVConfig = fileconfig.CSVConfig
 
+// MultilineConfig says which lines of a log are one record.
+type MultilineConfig = fileconfig.MultilineConfig
+
 // EncryptionConfig holds the keys of encrypted files.
 type EncryptionConfig = fileconfig.EncryptionConfig
 

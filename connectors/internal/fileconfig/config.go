@@ -22,6 +22,7 @@ type Config struct {
 	Format         string            `yaml:"format" default:"normal" doc:"normal: JSON envelopes with id, metadata and the payload as text or base64 (also called text, envelope or envelope_text). json: envelopes with the payload as a JSON value (also envelope_json). raw: payloads only (also payload). csv: one record per row. parquet, avro: [files with a schema](../../../guides/files.md#read-parquet-and-avro), and the default for paths with these extensions. Sources read a line that is not an envelope as a payload. strict_json: like json, but a line that is not JSON is a bad record. With normal and json, they also read arrays of records, and objects that span lines. auto (sources) does that too, and reads any other text like raw."`
 	Encoding       string            `yaml:"encoding" doc:"Sources: the encoding of the text, for example windows-1252, utf-16le or shift_jis. A byte order mark overrides it. The default is UTF-8, but raw lines may hold any bytes. A record that is not valid in its encoding is a bad record (on_error)."`
 	Delimiter      string            `yaml:"delimiter" doc:"What ends a record: one or more characters, or one byte in hex (0x1e). The default is a newline. Sinks with normal and json need a control character in it, because others may occur in an envelope. Sources read csv with LF, CRLF or CR."`
+	Multiline      *MultilineConfig  `yaml:"multiline" doc:"Sources with format: raw. Joins the lines of a record, such as a stack trace. See [logs](../../../guides/logs.md#join-the-lines-of-a-stack-trace)."`
 	Compression    string            `yaml:"compression" enum:"none|gzip|zstd|lz4|snappy" doc:"How the files are compressed. The default depends on the extension of the path (.gz, .zst, .lz4). With parquet and avro it is the codec inside the file, and snappy by default."`
 	Encryption     *EncryptionConfig `yaml:"encryption" doc:"Encrypts or decrypts the files, in the format of mq-bridge. Compression comes before encryption."`
 	Mode           string            `yaml:"mode" default:"consume" doc:"Sources: consume reads each file from its beginning, and resumes where it stopped. group_subscribe does the same, and adds the metadata file_offset: the byte after the record. subscribe skips the records that a single file has when the route first opens it, and later resumes where it stopped. A copy that ends, and later inputs of a sequence, skip nothing."`
@@ -151,6 +152,7 @@ func (c *Config) Validate(side route.Side) []error {
 	errs = append(errs, c.Encryption.Validate()...)
 	errs = append(errs, c.checkFolders(side)...)
 	errs = append(errs, c.checkDropFolder(side)...)
+	errs = append(errs, c.checkMultiline(side)...)
 	if side == route.Output && c.ContentFormat().Name() == format.CSV && c.CSV.Header && c.NameBy != "source_position" {
 		for i, name := range c.CSV.Columns {
 			if slices.Contains(c.CSV.Columns[:i], name) {

@@ -22,6 +22,7 @@ func CompleteURI(uri *route.URIConfig, name string) {
 	}
 
 	extension := path.Ext(name)
+	_, joinsLines := uri.Get("multiline.first_line")
 	switch {
 	case extension == ".csv" || extension == ".tsv":
 		uri.SetDefault("format", "csv")
@@ -29,7 +30,7 @@ func CompleteURI(uri *route.URIConfig, name string) {
 		uri.SetDefault("format", string(container.OfPath(name)))
 	case uri.DeadLetters:
 		uri.SetDefault("format", "json")
-	case uri.Side == route.Output || extension == ".jsonl" || extension == ".ndjson":
+	case uri.Side == route.Output || joinsLines || extension == ".jsonl" || extension == ".ndjson":
 		uri.SetDefault("format", "raw")
 	default:
 		uri.SetDefault("format", "auto")

@@ -10,12 +10,15 @@ var (
 // What keeps the rest of a file from being read.
 const (
 	waitsForLineEnd = "the last row has no line end, so it waits for its writer (if files are complete when they appear, set complete_files: true)"
+	waitsForLines   = "the last record waits for more lines (to read it sooner, lower multiline.wait)"
 	waitsForRest    = "the file is not complete, so it waits for its writer (if that has failed, send the file again)"
 )
 
 // IdleState implements idle.Reader.
 func (r *Reader) IdleState() idle.State {
 	switch {
+	case r.hasRest && r.holdsLines: // no change of the file will announce the end of the wait
+		return idle.State{IsBusy: true, Waits: waitsForLines}
 	case r.AwaitsLineEnd():
 		return idle.State{Waits: waitsForLineEnd}
 	case r.hasRest:

@@ -2,6 +2,7 @@ package records
 
 import (
 	"os"
+	"regexp"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -29,6 +30,8 @@ type Input struct {
 	keys   *crypt.Keys     // nil without encryption
 	table  *message.Table  // describes the records of csv; nil for other formats
 	turns  *message.Budget // counts the Parquet or Avro files that are being decoded
+
+	firstLine *regexp.Regexp // nil without multiline
 
 	ambiguousTable *message.Table // nil if the decimal sign is set; see decimalCheck
 }
@@ -70,6 +73,12 @@ func (s *Input) prepareDecoding() (err error) {
 	s.table = s.Config.CellTable()
 	if s.table != nil && !s.Config.CSV.DecimalComma && !s.Config.CSV.DecimalPoint {
 		s.ambiguousTable = s.withAmbiguousPoint(nil)
+	}
+
+	if multiline := s.Config.Multiline; multiline != nil {
+		if s.firstLine, err = regexp.Compile(multiline.FirstLine); err != nil {
+			return err
+		}
 	}
 
 	s.keys, err = s.Config.Encryption.Keys()

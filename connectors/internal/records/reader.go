@@ -70,6 +70,7 @@ type Reader struct {
 	positionChecked bool     // a record begins where this run began
 	wasAtEnd        bool     // the last Read reached the end of the file
 	hasRest         bool     // an unfinished record follows that end
+	holdsLines      bool     // that record has whole lines, and only waits for more
 	hasBuffers      bool     // the file was read since dropBuffers
 	heldError       error    // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
@@ -171,10 +172,15 @@ func (r *Reader) openContent() (err error) {
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	if r.input.Config.ContentFormat().Name() == format.CSV {
 		r.records = newCSVRecords(r)
-	} else {
-		r.records = newLineRecords(r)
-		r.content.Release(r.position.Offset - 1)
+		return nil
 	}
+
+	lines := newLineRecords(r)
+	if r.records = lines; r.input.firstLine != nil {
+		r.records = &multilineRecords{lineRecords: lines}
+	}
+
+	r.content.Release(r.position.Offset - 1)
 
 	return nil
 }
