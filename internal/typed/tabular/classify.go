@@ -15,6 +15,8 @@ import (
 type classifier struct {
 	general convert.Converter
 	scalars scalar.Converter
+	// takesCapitals makes True and TRUE booleans. Files have always had them as text, so only tables set it.
+	takesCapitals bool
 }
 
 var (
@@ -151,6 +153,10 @@ func (c *classifier) cell(raw []byte, from *message.Column) shape {
 		return textShape
 	case "true", "false":
 		return shape{traits: kindBool}
+	case "True", "False", "TRUE", "FALSE":
+		if c.takesCapitals {
+			return shape{traits: kindBool}
+		}
 	}
 
 	if at, ok := scalar.ParseISO(text); ok {

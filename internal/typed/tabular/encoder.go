@@ -89,6 +89,7 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 
 	initial := newSchema(root, settings)
 	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
+	parser.takesCapitals = settings.isForTable
 
 	return &Encoder{
 		History: new(History), settings: settings, backend: backend, parser: parser, ended: initial, current: initial,
@@ -192,7 +193,8 @@ func (e *Encoder) widenFor(payload []byte, table *message.Table, refusal error) 
 		return &typed.RecordError{Err: refusal}
 	}
 
-	root, err := widen(e.current.root, payload, table)
+	w := widener{classifier: classifier{takesCapitals: e.settings.isForTable}}
+	root, err := w.widen(e.current.root, payload, table)
 	if err != nil {
 		return &typed.RecordError{Err: err}
 	}

@@ -29,5 +29,7 @@ func (g *Guesser) Add(guess Guess, raw []byte, from *message.Column) Guess {
 		return guess
 	}
 
+	g.classifier.takesCapitals = true
+
 	return Guess{guess.shape.join(g.classifier.shapeOf(raw, from, &g.untyped))}
 }

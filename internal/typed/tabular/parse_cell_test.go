@@ -19,7 +19,7 @@ func FuzzCommonCellsAgreeWithGeneralPath(f *testing.F) {
 	cells := &message.Table{Rest: &message.Column{Spelling: message.SpellingCell}}
 	empty, _ := Settings{}.givenSchema()
 	f.Fuzz(func(t *testing.T, first, second string) {
-		root, err := widen(empty, fmt.Appendf(nil, `{"a":%q}`, first), cells)
+		root, err := new(widener).widen(empty, fmt.Appendf(nil, `{"a":%q}`, first), cells)
 		if err != nil || len(root.children) == 0 {
 			return
 		}

@@ -16,7 +16,12 @@ type Settings struct {
 	OnInexact string        `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its type in schema would change, such as 1.005 in decimal(12,2). fail applies on_error to the record. round stores the nearest value. Unset, only negligible digits are rounded."`
 
 	Compatibility string `yaml:"compatibility" enum:"spark" doc:"Output, Parquet: spark writes only types that Spark reads. UUIDs, times of day and columns without values become strings. Timestamps have at most microseconds. A finer one is a bad record, unless on_inexact is round."`
+
+	isForTable bool
 }
+
+// ForTable returns the settings of a Survey whose Guesses choose the types of a table.
+func ForTable() Settings { return Settings{isForTable: true} }
 
 // Keys returns the keys that differ from their defaults.
 func (s Settings) Keys() (keys []string) {

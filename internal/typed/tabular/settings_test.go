@@ -47,7 +47,7 @@ func FuzzTypesReadTheirOwnNames(f *testing.F) {
 
 func FuzzStateIsReadWholeOrRefused(f *testing.F) {
 	empty, _ := Settings{}.givenSchema()
-	root, _ := widen(empty, []byte(`{"a":[{"b":1.5}],"c":null}`), nil)
+	root, _ := new(widener).widen(empty, []byte(`{"a":[{"b":1.5}],"c":null}`), nil)
 	f.Add(marshalState(root))
 	f.Fuzz(func(t *testing.T, state []byte) {
 		encoder, err := NewEncoder(nil, Settings{}, state)

@@ -20,8 +20,7 @@ var errTooManyFields = fmt.Errorf("the record's new fields would exceed the limi
 	"(move fields with changing names into an object, or drop them)", maxFields, maxStateBytes>>10)
 
 // widen returns the schema for a valid JSON object and all records before it.
-func widen(root *field, payload []byte, table *message.Table) (*field, error) {
-	var w widener
+func (w *widener) widen(root *field, payload []byte, table *message.Table) (*field, error) {
 	root = root.clone()
 	if table != nil && table.System == "" {
 		// Only steps have typed these columns, so their order means nothing.

@@ -26,7 +26,7 @@ func (o typedOutput) surveyForTable(ctx context.Context) {
 	defer scanner.Close()
 
 	if beginsWithCells(ctx, scanner) {
-		all, _ := o.surveyPartitions(ctx, scanner, tabular.Settings{})
+		all, _ := o.surveyPartitions(ctx, scanner, tabular.ForTable())
 		*tabular.GuessesFor(o.env.Scope, o.spec.Name, leg.Name) = all.Guesses()
 	}
 }

@@ -132,10 +132,17 @@ func (p *Plan) makeText(c int, raw []byte, from *message.Column) error {
 // Warnings says which columns lose their inferred type.
 func (p *Plan) Warnings() (texts []string) {
 	for c, column := range p.columns {
-		if column.change == becomesText {
-			texts = append(texts, fmt.Sprintf("column %q of table %s became text, since a value doesn't fit %s",
-				column.Name, p.Config.QuotedTable(), p.Table.Columns[c].Type.Column.Native))
+		if column.change != becomesText {
+			continue
 		}
+
+		earlier := p.Table.Columns[c].Type.Column
+		text := fmt.Sprintf("column %q of table %s became text, since a value doesn't fit %s", column.Name, p.Config.QuotedTable(), earlier.Native)
+		if isBoolean(earlier) {
+			text += " (its earlier values are now in lower case)"
+		}
+
+		texts = append(texts, text)
 	}
 
 	return texts

@@ -4,9 +4,11 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -142,4 +144,14 @@ func (c *committer) logCreated(sql string, messages *message.Batch) {
 	for _, warning := range create.LostUnits(c.out.Config, messages.Row(0).Table) {
 		c.claim.Log.Warn(warning, logging.Surprise)
 	}
+}
+
+// noteTypes tells the user the types of a table whose types the route chooses, after each change.
+func (c *committer) noteTypes(table *catalog.Table) {
+	var columns []string
+	for _, column := range table.Columns {
+		columns = append(columns, strings.TrimSpace(column.Name+" "+column.Type.Column.Native))
+	}
+
+	c.claim.Log.Info("chose the types of a table", "file", "table "+c.out.Config.QuotedTable(), logging.Assumed, "its columns are "+strings.Join(columns, ", "))
 }

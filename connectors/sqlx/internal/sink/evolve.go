@@ -63,6 +63,7 @@ func (c *committer) fitTable(ctx context.Context, txn *tx.Txn) (*encode.Target, 
 		return c.driver.ensureTarget(ctx, txn, nil)
 	}
 
+	isChanged := false
 	for try := range maxRefits {
 		target, err := c.driver.presentTarget(ctx, try > 0)
 		if err != nil {
@@ -77,12 +78,16 @@ func (c *committer) fitTable(ctx context.Context, txn *tx.Txn) (*encode.Target, 
 				return nil, err
 			}
 		case plan.IsEmpty():
+			if isChanged && plan.Freedom == create.MayRetype {
+				c.noteTypes(target.Table)
+			}
+
 			return target, nil
 		default:
 			err = c.applyPlan(ctx, plan)
 		}
 
-		if err != nil && !errors.Is(err, errAltered) {
+		if isChanged = true; err != nil && !errors.Is(err, errAltered) {
 			return nil, err
 		}
 	}
