@@ -300,10 +300,10 @@ func (e *rowEncoder) appendField(dst []byte, row *message.Row, value *field, to 
 func (e *rowEncoder) findFields(payload []byte) error {
 	if !e.splitPayload(payload) {
 		if at, problem := jsontext.Check(payload); problem != jsontext.OK {
-			return fmt.Errorf("the payload is not JSON: %s at byte %d (set columns for other payloads)", problem, at)
+			return jsontext.HintAtParse(fmt.Errorf("the payload is not JSON: %s at byte %d (set columns for other payloads)", problem, at), payload)
 		}
 
-		return errors.New("the payload is not a JSON object (set columns for other payloads)")
+		return jsontext.HintAtParse(errors.New("the payload is not a JSON object (set columns for other payloads)"), payload)
 	}
 
 	matched := 0

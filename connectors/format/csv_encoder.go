@@ -182,7 +182,7 @@ var errNeedsQuote = errors.New("a field contains the separator or a line end, wh
 
 var errNoFields = errors.New("the record has no fields, so there is nothing to write")
 
-var errNotObject = errors.New("not a JSON object, whose fields csv needs (decode the payload first, or use another format)")
+var errNotObject = errors.New("not a JSON object, whose fields csv needs")
 
 // appendRecord writes one record, and the header before the first one. An error refuses the record
 // and leaves dst as it was.
@@ -307,7 +307,7 @@ func (e *csvEncoder) scanRecord(p []byte, mode csvMode) error {
 	e.mode, e.matched, e.path, e.inColumn = mode, 0, e.path[:0], false
 	i := jsontext.SkipSpace(p, 0)
 	if i == len(p) || p[i] != '{' {
-		return errNotObject
+		return jsontext.HintAtParse(errNotObject, p)
 	}
 
 	i, err := e.scanObject(p, i, 1)

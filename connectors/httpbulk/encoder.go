@@ -176,7 +176,7 @@ func (e *encoder) encode(batch *message.Batch, m int) (result entry, err error) 
 
 	payload := bytes.TrimSpace(batch.Payload(m))
 	if result.change == changeWrite && (len(payload) == 0 || payload[0] != '{' || !jsontext.Valid(payload)) {
-		return result, errors.New("the payload is not a JSON object")
+		return result, jsontext.HintAtParse(errors.New("the payload is not a JSON object"), payload)
 	}
 
 	if result.destination, err = e.destinationOf(batch, m); err != nil {

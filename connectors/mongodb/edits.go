@@ -174,7 +174,7 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 	}
 
 	if !isObject && e.config.Format == formatRaw && e.config.hasChangeSettings() {
-		return dst, errors.New("the payload is not a JSON object, so it has no key")
+		return dst, jsontext.HintAtParse(errors.New("the payload is not a JSON object, so it has no key"), batch.Payload(i))
 	}
 
 	if change.Action == changes.ActionWrite {

@@ -125,7 +125,7 @@ func (n *Namer) readValue(k int, batch *message.Batch, i int) (convert.Value, er
 	case ok && jsontext.Valid(raw):
 		return n.converter.Read(raw, n.columns[k])
 	case len(payload) > 0 && !jsontext.Valid(payload):
-		return convert.Value{}, errors.New("can't be read, because the payload is not JSON")
+		return convert.Value{}, jsontext.HintAtParse(errors.New("can't be read, because the payload is not JSON"), payload)
 	}
 
 	return convert.Value{}, nil

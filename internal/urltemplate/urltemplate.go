@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -147,7 +148,7 @@ func (t *Template) AppendPath(dst []byte, batch *message.Batch, m int, options r
 
 		isEmpty := len(dst) == from || !p.isRaw && len(bytes.Trim(dst[from:], `/\`)) == 0
 		if !found && t.needsValues || isEmpty && (from == start || dst[from-1] == '/') {
-			return dst[:start], fmt.Errorf("%s %w", &p.value.Tokens()[0], ErrMissing)
+			return dst[:start], missingError(&p.value.Tokens()[0], batch, m)
 		}
 
 		dst = p.escape(dst, from, AppendLegalPath)
@@ -160,6 +161,15 @@ func (t *Template) AppendPath(dst []byte, batch *message.Batch, m int, options r
 	return dst, nil
 }
 
+func missingError(token *route.Token, batch *message.Batch, m int) error {
+	err := fmt.Errorf("%s %w", token, ErrMissing)
+	if token.Namespace != "payload" {
+		return err
+	}
+
+	return jsontext.HintAtParse(err, batch.Payload(m))
+}
+
 // AppendQuery appends the escaped query for message m. A missing value is left empty, and the error is
 // then ErrMissing.
 func (t *Template) AppendQuery(dst []byte, batch *message.Batch, m int, options route.RenderOptions) (_ []byte, err error) {
@@ -170,7 +180,7 @@ func (t *Template) AppendQuery(dst []byte, batch *message.Batch, m int, options 
 
 		from, found := len(dst), false
 		if dst, found = p.value.Append(dst, batch, m, options); !found {
-			err = fmt.Errorf("%s %w", &p.value.Tokens()[0], ErrMissing)
+			err = missingError(&p.value.Tokens()[0], batch, m)
 		}
 
 		dst = p.escape(dst, from, AppendLegalQuery)

@@ -83,7 +83,7 @@ type Reader struct {
 // Begin checks a payload, and returns its value.
 func (r *Reader) Begin(payload []byte, row message.Row) (Value, error) {
 	if at, problem := jsontext.Check(payload); problem != jsontext.OK {
-		return Value{}, fmt.Errorf("the payload is not JSON: %s at byte %d", problem, at)
+		return Value{}, jsontext.HintAtParse(fmt.Errorf("the payload is not JSON: %s at byte %d", problem, at), payload)
 	}
 
 	r.converter.Bytes, r.converter.HoldsInfinity = "base64", true

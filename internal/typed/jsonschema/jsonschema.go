@@ -145,7 +145,7 @@ func (s *Schema) Encode(dst, payload []byte, row message.Row) ([]byte, error) {
 
 func (s *Schema) convert(dst, data []byte, decodes bool) ([]byte, error) {
 	if at, problem := jsontext.Check(data); problem != jsontext.OK {
-		return dst, fmt.Errorf("the payload is not JSON: %v at byte %d", problem, at)
+		return dst, jsontext.HintAtParse(fmt.Errorf("the payload is not JSON: %v at byte %d", problem, at), data)
 	}
 
 	out, err := s.decimals.appendValue(dst, bytes.TrimSpace(data), decodes)

@@ -77,11 +77,11 @@ func shorten(text string) string {
 // checkObject says why a payload is not a JSON object.
 func checkObject(payload []byte) error {
 	if at, problem := jsontext.Check(payload); problem != jsontext.OK {
-		return fmt.Errorf("the payload is not JSON: %s at %s (a file with columns takes JSON objects)", problem, jsontext.Place(payload, at))
+		return jsontext.HintAtParse(fmt.Errorf("the payload is not JSON: %s at %s", problem, jsontext.Place(payload, at)), payload)
 	}
 
 	if _, ok := jsontext.NewMembers(payload); !ok {
-		return fmt.Errorf("the payload %s is not a JSON object, so it has no columns (put it into a field with transform)", shorten(string(payload)))
+		return jsontext.HintAtParse(fmt.Errorf("the payload %s is not a JSON object, so it has no columns", shorten(string(payload))), payload)
 	}
 
 	return nil

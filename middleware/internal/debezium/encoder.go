@@ -168,7 +168,7 @@ func (e *Encoder) readCells() error {
 	payload := e.in.Payload(e.index)
 	isRead := e.fields.readInOrder(payload, e.plan.columns) || jsontext.Valid(payload) && e.fields.read(payload, e.plan.columns, e.plan.indexes)
 	if !isRead {
-		return errors.New("the payload is not a JSON object")
+		return jsontext.HintAtParse(errors.New("the payload is not a JSON object"), payload)
 	}
 
 	if len(e.fields.others) > 0 && e.options.HasSchemas {

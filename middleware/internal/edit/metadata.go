@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -215,7 +216,9 @@ func (c *setKeyConfig) open(w worker) connectors.Middleware {
 		case route.IsRemoval(b, i):
 			return nil
 		case err == nil && !hasNoFields(b, i):
-			return fmt.Errorf("%s is missing or null", c.From+c.Expression)
+			if err = fmt.Errorf("%s is missing or null", c.From+c.Expression); capabilitiesOf(c.source).ReadsFields {
+				return jsontext.HintAtParse(err, b.Payload(i))
+			}
 		}
 
 		return err

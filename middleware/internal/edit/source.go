@@ -204,7 +204,7 @@ func (e *evaluator) asText(s *source, b *message.Batch, i int) (text []byte, ok 
 	case hasNoFields(b, i):
 		return nil, false, nil
 	case !jsontext.Valid(b.Payload(i)):
-		return nil, false, errNotJSON
+		return nil, false, jsontext.HintAtParse(errNotJSON, b.Payload(i))
 	}
 
 	value, err := e.asJSON(s, b, i)

@@ -38,10 +38,10 @@ func NotJSON(p jsontext.Problem) error {
 // NotAnObject reports a payload that is not an object.
 func NotAnObject(src []byte) error {
 	if _, p := jsontext.Check(src); p != jsontext.OK {
-		return NotJSON(p)
+		return jsontext.HintAtParse(NotJSON(p), src)
 	}
 
-	return &fieldError{msg: "is " + Describe(src[jsontext.SkipSpace(src, 0):]) + ", not an object"}
+	return jsontext.HintAtParse(&fieldError{msg: "is " + Describe(src[jsontext.SkipSpace(src, 0):]) + ", not an object"}, src)
 }
 
 // Describe describes a JSON value without showing it.

@@ -207,7 +207,7 @@ func (e *Encoder) shapeOf(table *message.Table) keyShape {
 // appendFields appends an object with some fields of a payload.
 func appendFields(dst, payload []byte, fields []string) ([]byte, error) {
 	if !isObject(payload) {
-		return dst, errors.New("the payload is not a JSON object")
+		return dst, jsontext.HintAtParse(errors.New("the payload is not a JSON object"), payload)
 	}
 
 	separator := byte('{')

@@ -72,7 +72,7 @@ func compileSchema(schema any) (*jsonschema.Schema, error) {
 // apply appends the converted record src to dst.
 func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 	if _, p := jsontext.Check(src); p != jsontext.OK {
-		return dst, jsonfield.NotJSON(p)
+		return dst, jsontext.HintAtParse(jsonfield.NotJSON(p), src)
 	}
 
 	root, _ := parseTree(src, jsontext.SkipSpace(src, 0))

@@ -80,7 +80,7 @@ func (x *Expression) Append(dst, payload []byte, b *message.Batch, i int) ([]byt
 	if x.payload {
 		in.payload = strings.TrimSpace(stringView(payload))
 		if len(in.payload) < 2 || in.payload[0] != '{' {
-			return dst, errNotObject
+			return dst, jsontext.HintAtParse(errNotObject, payload)
 		}
 	}
 

@@ -106,7 +106,7 @@ func (f *Filter) Match(b *message.Batch, i int) (bool, error) {
 	if f.payload {
 		in.payload = strings.TrimSpace(stringView(b.Payload(i)))
 		if !strings.HasPrefix(in.payload, "{") || !jsontext.Valid(bytesOf(in.payload)) {
-			return false, errNotObject
+			return false, jsontext.HintAtParse(errNotObject, b.Payload(i))
 		}
 	}
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -210,7 +211,9 @@ func (t *Template) AppendEach(dst []byte, b *message.Batch, i int, o RenderOptio
 
 		token := &t.tokens[p.token]
 		text, ok := token.appendText(dst, b, i, o)
-		if !ok {
+		if !ok && token.Namespace == "payload" {
+			return nil, jsontext.HintAtParse(fmt.Errorf("%s is missing or NULL", token), b.Payload(i))
+		} else if !ok {
 			return nil, fmt.Errorf("%s is missing or NULL", token)
 		}
 

@@ -49,7 +49,7 @@ func (f *fieldFinder) readObject(payload []byte) error {
 	}
 
 	if !f.findFields(payload) {
-		return errNoObject
+		return jsontext.HintAtParse(errNoObject, payload)
 	}
 
 	return nil

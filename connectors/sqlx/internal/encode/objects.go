@@ -146,7 +146,7 @@ func (e *objectEncoder) readObject(payload []byte) error {
 	}
 
 	if !e.findFields(payload) {
-		return errNoObject
+		return jsontext.HintAtParse(errNoObject, payload)
 	}
 
 	if len(e.similar) > 0 {

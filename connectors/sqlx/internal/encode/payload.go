@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -35,7 +36,7 @@ func (PayloadEncoder) AppendRow(dst []byte, batch *message.Batch, i int) ([]byte
 	}
 
 	if payload[skipSpace(payload, 0)] != '{' {
-		return dst, 0, errNoObject
+		return dst, 0, jsontext.HintAtParse(errNoObject, payload)
 	}
 
 	return append(dst, payload...), 0, nil

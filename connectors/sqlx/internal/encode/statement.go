@@ -59,7 +59,7 @@ func checkJSON(payload []byte) error {
 		return nil
 	}
 
-	return fmt.Errorf("%w: %s at %s", errNotJSON, problem, jsontext.Place(payload, at))
+	return jsontext.HintAtParse(fmt.Errorf("%w: %s at %s", errNotJSON, problem, jsontext.Place(payload, at)), payload)
 }
 
 // NewStatementEncoder creates an encoder. types are the types of the values, in order.
@@ -263,7 +263,7 @@ func (e *StatementEncoder) appendToken(dst []byte, column *column, batch *messag
 	}
 
 	if column.token.Namespace == "payload" && e.fields == nil && !jsontext.Valid(batch.Payload(i)) {
-		return dst, errNotJSON
+		return dst, jsontext.HintAtParse(errNotJSON, batch.Payload(i))
 	}
 
 	v, ok := column.token.Value(batch, i, e.identity)
