@@ -69,6 +69,15 @@ func TestRedisCacheOfTheRowsThatMatchAFilter(t *testing.T) {
 	r.run()
 	fleettest.Must(t, cacheMatches(t, redis, shop, "SELECT * FROM users WHERE n = 0")())
 
+	// A reset refills keys, and passes the fence of the earlier series.
+	redis.Must(t, "DEL", "user:1")
+	if out, err := r.mqbctl("checkpoint", "reset", "user_cache", "--data-dir", ".mqb", "--yes"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	r.run()
+	fleettest.Must(t, cacheMatches(t, redis, shop, "SELECT * FROM users WHERE n = 0")())
+
 	// A new route has lower epochs than the fence.
 	fleettest.Must(t, os.RemoveAll(filepath.Join(r.dir, ".mqb")))
 	harness.PostgresExec(t, shop, "SELECT pg_drop_replication_slot('filtered')")
