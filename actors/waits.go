@@ -77,6 +77,10 @@ func (v *partitionView) explainByQuota(known cause.Cause) cause.Cause {
 		}
 	}
 
+	if known.Kind == "" {
+		return v.stats.Throttle.Cause().Or(known)
+	}
+
 	return known
 }
 

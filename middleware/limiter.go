@@ -8,6 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -38,7 +39,7 @@ type LimiterConfig struct {
 
 // Summary implements route.Summarizer.
 func (*LimiterConfig) Summary() string {
-	return "Limits the rate of messages. The limit applies to each partition: a route with 24 partitions can send 24 times as many."
+	return "Limits the rate of messages, and spreads them evenly: at most a tenth of a second's worth leaves at once. The messages that one record is split into stay together. The limit applies to each partition: a route with 24 partitions can send 24 times as many."
 }
 
 // limiterSlack is the unused time that a slow source may catch up on. It evens out the
@@ -46,14 +47,18 @@ func (*LimiterConfig) Summary() string {
 const limiterSlack = 100 * time.Millisecond
 
 type limiter struct {
-	bucket *rate.Limiter
-	burst  int
+	bucket    *rate.Limiter
+	burst     int
+	hasLogged bool
 }
 
 func newLimiter(perSecond float64) *limiter {
 	burst := max(1, int(math.Ceil(perSecond*limiterSlack.Seconds())))
 	return &limiter{bucket: rate.NewLimiter(rate.Limit(perSecond), burst), burst: burst}
 }
+
+// Portion implements throttle.Pacer.
+func (m *limiter) Portion() int { return m.burst }
 
 // Process waits until the last message of the batch is due.
 func (m *limiter) Process(ctx context.Context, b *message.Batch) error {
@@ -65,6 +70,11 @@ func (m *limiter) Process(ctx context.Context, b *message.Batch) error {
 		n := min(left, m.burst)
 		pause = m.bucket.ReserveN(now, n).DelayFrom(now)
 		left -= n
+	}
+
+	if run := throttle.RunOf(ctx); run != nil && pause > 0 && run.Gauge.Note(throttle.ByLimiter, pause) && !m.hasLogged {
+		m.hasLogged = true
+		run.Log.Info("the limiter holds the route back", "messages_per_second", float64(m.bucket.Limit()))
 	}
 
 	return wait.Sleep(ctx, pause)

@@ -47,6 +47,10 @@ type deferredCommitter struct {
 	timer             optionalTimer
 
 	hasWritten bool // this run has written a record
+	// committedRows counts the messages of the current batch that commitWritten has committed.
+	committedRows int64
+	// batchLetters are the dead letters of the current batch.
+	batchLetters *[]deadLetter
 	completion
 }
 
@@ -61,6 +65,10 @@ func newDeferredCommitter(r *outputRun, writer connectors.PlainWriter, rec check
 		committer.bufferRows, committer.bufferDelay, committer.bufferPause = r.bufferLimit(), buf.Delay, buf.Delay
 	} else if bulk, ok := writer.(connectors.BulkWriter); ok && r.answer == nil {
 		committer.bulkWriter, committer.bufferDelay, committer.bufferPause = bulk, txnAge, bulkPause
+	}
+
+	if committer.statefulWriter == nil {
+		committer.writer.beforeWait = committer.commitWritten
 	}
 
 	committer.record.isVolatile = r.Unpositioned && committer.statefulWriter == nil
@@ -105,12 +113,12 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 		}
 
 		if err != nil {
-			c.out.Stats.countReturned(batchTally(batch))
+			c.out.Stats.countReturned(c.withoutCommitted(batchTally(batch)))
 			return err
 		}
 	}
 
-	counts := batchTally(batch).withDeadLetters(len(letters))
+	counts := c.withoutCommitted(batchTally(batch).withDeadLetters(len(letters)))
 	for i := range batch.Len() {
 		counts.bytes += int64(len(batch.Payload(i)))
 	}
@@ -170,6 +178,8 @@ func (c *deferredCommitter) syncState(ctx context.Context) ([]byte, error) {
 // them again. A stateful sink truncates them instead.
 func (c *deferredCommitter) writeRows(ctx context.Context, batch *message.Batch, letters *[]deadLetter) (stop, err error) {
 	rest := 0
+	c.batchLetters = letters
+
 	if !c.hasWritten && c.statefulWriter == nil {
 		n, end := batch.Len(), recordEnd(batch, 1)
 		if first := c.writer.writeWithRetries(ctx, batch, 0, end); n == end || !c.needsLaterRecords(first) {

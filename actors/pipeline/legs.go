@@ -87,6 +87,7 @@ func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) 
 		WritePolicy: leg.WritePolicy, Store: leg.Store, FinishOnly: c.run.FinishOnly, Unpositioned: c.run.Unpositioned, Varies: b.Varies,
 		drain: c.run.Drain, markDurable: func(position message.Position) { c.legDurable(l, position) },
 	}
+	l.out.legName = leg.Name
 	l.out.entries.IDSuffix = "" // the leg's own claim keeps its ids apart
 	if answers {
 		l.out.answer = c.run.out.answer
@@ -184,12 +185,24 @@ func (c *legsCommitter) send(ctx context.Context, branch *Branch, batch *message
 		return nil
 	}
 
-	it, r := item{batch: batch}, branch.refusals.refuser
+	it := item{batch: batch}
+	pass := func(it item) error { return c.distribute(ctx, branch, it) }
+
 	var stop error
 	if batch.Len() > 0 {
-		stop = r.runMiddlewares(ctx, branch.Middlewares, &it)
+		stop = branch.refusals.refuser.runMiddlewares(ctx, branch.Middlewares, &it, c.unlessOrdered(pass))
 	}
 
+	if it.batch == nil {
+		return stop
+	}
+
+	return cmp.Or(pass(it), stop)
+}
+
+// distribute sends an item that has passed the middlewares of a branch to the branches below it.
+func (c *legsCommitter) distribute(ctx context.Context, branch *Branch, it item) error {
+	batch, r := it.batch, branch.refusals.refuser
 	if err := branch.refusals.inherited.apply(r, batch, &it.letters); err != nil {
 		batch.Release()
 		return err
@@ -212,7 +225,7 @@ func (c *legsCommitter) send(ctx context.Context, branch *Branch, batch *message
 		err = cmp.Or(err, c.send(ctx, to, parts.batches[i]))
 	}
 
-	return cmp.Or(err, stop)
+	return err
 }
 
 // sendToLeg runs the middlewares of a leg over the records that it needs, and passes them on.
@@ -226,17 +239,35 @@ func (c *legsCommitter) sendToLeg(ctx context.Context, branch *Branch, batch *me
 	l.skipCovered(batch)
 	l.Stats.Read.Add(int64(batch.Read))
 	it := item{batch: batch}
-	if batch.Len() > 0 {
-		stop = l.describeError(l.out.runMiddlewares(ctx, branch.Middlewares, &it))
+	pass := func(portion item) error {
+		l.out.trace.Send(portion.batch)
+		return l.send(ctx, portion)
 	}
 
-	l.out.trace.Send(batch)
+	if batch.Len() > 0 {
+		stop = l.describeError(l.out.runMiddlewares(ctx, branch.Middlewares, &it, c.unlessOrdered(pass)))
+	}
+
+	if it.batch == nil {
+		return stop
+	}
+
+	l.out.trace.Send(it.batch)
 	if l.Ordered {
 		c.ordered = append(c.ordered, orderedBatch{leg: l, item: it})
 		return stop
 	}
 
 	return cmp.Or(l.send(ctx, it), stop)
+}
+
+// unlessOrdered returns nil if legs take turns, since they need whole batches for that.
+func (c *legsCommitter) unlessOrdered(pass passOn) passOn {
+	if slices.ContainsFunc(c.legs, func(l *legRun) bool { return l.Ordered }) {
+		return nil
+	}
+
+	return pass
 }
 
 // storeDecisions makes the dead letters and choices of a branch durable, before a leg can pass

@@ -117,7 +117,7 @@ type run struct {
 // cause of ctx if that was cancelled and no write was fenced, and a *PanicError whenever a
 // loop panicked. When it returns, everything is closed and every record read is counted.
 func Run(ctx context.Context, cfg Config) error {
-	isFinished := false
+	ctx, isFinished := cfg.withThrottle(ctx), false
 	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	defer cfg.Stats.watches.reset()

@@ -36,6 +36,8 @@ type refuser struct {
 	// entries names the steps of this part. Its letters get End, see atEntry.
 	entries Entries
 	trace   tracing.Output
+	// legName is "" unless this is one of several outputs.
+	legName string
 }
 
 // atEntry returns a refuser whose letters name another step.
@@ -54,13 +56,25 @@ type refusedCaller interface {
 // runMiddlewares runs a chain over the item's batch, in place. After an error, the batch holds only
 // the messages before the one that failed. They are written, so they pass through the rest of the
 // chain, too.
-func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item) (stop error) {
-	for i, middleware := range chain {
+//
+// If a middleware sets a pace, pass gets the portions before the last one, unless it is nil. The item
+// may then have another batch, or none if pass has failed.
+func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item, pass passOn) error {
+	return r.runChain(ctx, chain, 0, it, pass)
+}
+
+// runChain is runMiddlewares from the middleware chain[from] on.
+func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, from int, it *item, pass passOn) (stop error) {
+	for i := from; i < len(chain); i++ {
+		if err := r.passPortions(ctx, chain, i, it, pass); err != nil {
+			return err
+		}
+
 		if err := r.setAsideBefore(ctx, i, len(chain), it); err != nil {
 			return err
 		}
 
-		count := r.entries.Counts.ofMiddleware(i)
+		middleware, count := chain[i], r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
 		err := middleware.Process(ctx, it.batch)
 		r.passReplies(middleware)

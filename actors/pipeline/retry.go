@@ -11,6 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -30,12 +32,16 @@ type retrier struct {
 	replyWriter connectors.ReplyWriter
 	replies     *message.Batch
 	answer      func(replies *message.Batch)
+	// legName is that of the refuser. beforeWait learns that the messages before end are written and none
+	// is refused, before a wait for a busy service. It may be nil.
+	legName    string
+	beforeWait func(ctx context.Context, batch *message.Batch, end int) error
 }
 
 // newRetrier returns a retrier whose refusals r will handle.
 func (r *refuser) newRetrier(writer connectors.PlainWriter, policy *connectors.WritePolicy) *retrier {
 	_, isStateful := writer.(connectors.StatefulWriter)
-	return &retrier{writer: writer, policy: policy, claim: r.Claim, stats: r.Stats, trace: r.trace, hasDLQ: r.DeadLetters != nil, isStateful: isStateful}
+	return &retrier{writer: writer, policy: policy, claim: r.Claim, stats: r.Stats, trace: r.trace, hasDLQ: r.DeadLetters != nil, isStateful: isStateful, legName: r.legName}
 }
 
 // answerWith passes the replies of the output to answer, if it has any.
@@ -57,6 +63,7 @@ func (r *retrier) answerWith(answer func(replies *message.Batch)) {
 //
 // A retry repeats a written message only if it follows a failed one with its key. An error of the class
 // retryable makes a dead letter when all attempts have failed, and one of the class connection never does.
+// An attempt that finds the service busy doesn't count.
 func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i, j int) error {
 	policy, life := r.policy, ctx
 	if policy.Timeout > 0 {
@@ -68,7 +75,9 @@ func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i,
 	var refused, followers []connectors.RowError
 	rest := []rowRange{{i, j}}
 	var pace *backoff.ExponentialBackOff
+	waiter, unwritten := throttle.Waiter{Side: cause.Output, Leg: r.legName}, j-i
 	for attempt := 1; ; attempt++ {
+		namedBefore := len(followers)
 		failed, err := r.writeRanges(ctx, batch, rest, &refused, &followers)
 		if err != nil {
 			return err
@@ -86,6 +95,22 @@ func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i,
 		// Secrets are read when a run starts. With an old password, this run would turn every message into a dead letter.
 		if r.claim.Spec.HasOutdatedSecrets() {
 			return newUnwrittenError(failed, refused, cause)
+		}
+
+		if len(failed) < unwritten {
+			waiter.Reset()
+		}
+
+		// Nothing was sent after a range that waits, and this attempt has named the followers within it.
+		if unwritten = len(failed); !slices.ContainsFunc(failed, func(row connectors.RowError) bool { return !isWaiting(row) }) {
+			followers = followers[namedBefore:]
+		}
+
+		if isRested, err := r.waitIfBusy(ctx, &waiter, batch, failed, len(refused) > 0); err != nil {
+			return err
+		} else if isRested {
+			attempt, rest = attempt-1, groupRows(withFollowers(failed, slices.Concat(refused, followers), batch, j))
+			continue
 		}
 
 		// A long pause is spent outside the run, where the status shows it.
@@ -114,6 +139,26 @@ func (r *retrier) writeWithRetries(ctx context.Context, batch *message.Batch, i,
 
 		rest = groupRows(withFollowers(failed, slices.Concat(refused, followers), batch, j))
 	}
+}
+
+// waitIfBusy reports whether the service was busy, and the pause for that is over.
+func (r *retrier) waitIfBusy(ctx context.Context, waiter *throttle.Waiter, batch *message.Batch, failed []connectors.RowError, hasRefused bool) (bool, error) {
+	busy := slices.DeleteFunc(slices.Clone(failed), func(row connectors.RowError) bool { return !throttle.IsBusy(row.Err) })
+	if len(busy) == 0 {
+		return false, nil
+	}
+
+	if r.beforeWait != nil && !hasRefused {
+		if err := r.beforeWait(ctx, batch, failed[0].Index); err != nil {
+			return false, err
+		}
+	}
+
+	if !waiter.Wait(ctx, batches.Cause(busy)) {
+		return false, nil
+	}
+
+	return true, r.claim.Gate()
 }
 
 // writeRanges makes one attempt, and returns the messages to retry. It adds the other messages that the

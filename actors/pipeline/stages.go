@@ -51,6 +51,8 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 	working, stop := r.stopOnDrain(ctx)
 	defer stop()
 	items := newHeldItems(chain, in, r.Claim.Spec.ExitOnEmpty)
+	pass := func(portion item) error { return r.sendItem(ctx, out, portion) }
+
 	for {
 		it, ok := items.next(working)
 		if !ok {
@@ -59,7 +61,7 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 
 		var after error
 		if it.batch != nil {
-			after = r.out.runMiddlewares(working, chain, &it)
+			after = r.out.runMiddlewares(working, chain, &it, pass)
 			if after != nil && working.Err() != nil {
 				r.Stats.returnBatch(it.batch)
 				for it := range in { // the reader also stops, and closes the channel
@@ -118,7 +120,7 @@ func (r *run) dispatchItems(ctx context.Context, in <-chan item, line, work chan
 
 func (r *run) processQueued(ctx context.Context, chain []connectors.Middleware, queued *queuedItem) {
 	defer close(queued.done)
-	queued.err = r.out.runMiddlewares(ctx, chain, &queued.item)
+	queued.err = r.out.runMiddlewares(ctx, chain, &queued.item, nil)
 	queued.processed = true
 }
 

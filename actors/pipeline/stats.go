@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -33,6 +34,8 @@ type Stats struct {
 	Unresumable atomic.Bool
 	// DroppedFields counts fields that connectors left out of records.
 	DroppedFields connectors.DroppedFields
+	// Throttle knows whether a limiter or a busy service holds the partition back.
+	Throttle throttle.Gauge
 	// Input and Output measure single calls, if the route has the middleware metrics.
 	Input, Output CallStats
 	Lag           atomic.Int64
@@ -70,7 +73,7 @@ func (f *failureStreak) note(err error) {
 	}
 
 	now := time.Now()
-	next := &failure{since: now, until: now, last: err}
+	next := &failure{since: now.Add(expectedWait(err)), until: now, last: err}
 	if earlier := f.current.Load(); earlier != nil {
 		next.since = earlier.since
 	}
@@ -120,6 +123,10 @@ func (s *Stats) noteWritten(began time.Time, rows int, err error, whole bool) {
 		err = nil
 		if i := slices.IndexFunc(refused.Rows, func(row connectors.RowError) bool { return isRetryable(row.Err) }); i >= 0 {
 			err = refused.Rows[i].Err
+		}
+
+		if throttle.IsBusy(err) && len(refused.Rows) < rows {
+			s.writes.note(nil) // it is slow, but it works
 		}
 	}
 

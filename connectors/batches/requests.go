@@ -21,8 +21,9 @@ type SendOne func(m int, replies *message.Batch) error
 // remembers doubtful records from run to run, so the sink owns it. It is safe for concurrent use.
 type Requests struct {
 	*doubts
-	limit int
-	key   func(batch *message.Batch, m int) []byte
+	window *window
+	limit  int
+	key    func(batch *message.Batch, m int) []byte
 	// skipsDoubt: a refused record goes back to its sender or its dlq, so no doubt has to be decided.
 	skipsDoubt bool
 	isOneByOne bool // batches have one record
@@ -32,7 +33,7 @@ type Requests struct {
 // after the other, and with a limit of 1 all are. key is nil if the order doesn't matter.
 func NewRequests(site connectors.Site, limit int, key func(batch *message.Batch, m int) []byte) *Requests {
 	return &Requests{
-		doubts: newDoubts(), limit: limit, key: key, isOneByOne: site.Spec.BatchSize == 1,
+		doubts: newDoubts(), window: new(window), limit: limit, key: key, isOneByOne: site.Spec.BatchSize == 1,
 		skipsDoubt: site.HasCallers() && site.Spec.OnError == route.OnErrorStop && !site.Spec.HasAnyDLQ(),
 	}
 }
@@ -52,7 +53,7 @@ func IsRefusalHarmless(claim connectors.Claim) bool {
 }
 
 // Write sends messages [i, j), and returns the result for connectors.ReplyWriter. After trouble of the
-// service it starts no more requests.
+// service it starts no more requests. While the service is busy, it has fewer in flight.
 func (r *Requests) Write(batch *message.Batch, i, j int, replies *message.Batch, send SendOne) error {
 	var err error
 	if j == i+1 {
@@ -69,6 +70,8 @@ func (r *Requests) Write(batch *message.Batch, i, j int, replies *message.Batch,
 	} else {
 		w.sendLanes()
 	}
+
+	r.window.note(r.limit, w.trouble.Load())
 
 	if slices.ContainsFunc(w.results, isDoubtful) {
 		w.sendHeld()
@@ -162,7 +165,7 @@ func (w *requestWrite) sendLanes() {
 	var taken atomic.Int64
 	var repliesMu sync.Mutex
 
-	for range min(len(w.results), w.limit) {
+	for range min(len(w.results), w.window.size(w.limit)) {
 		senders.Go(func() {
 			var own *message.Batch
 			if w.replies != nil {

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,24 +50,38 @@ func IsBusy(err error) bool {
 	return ok
 }
 
-// Gauge knows what has held a partition back lately. It is safe for concurrent use.
-type Gauge struct {
-	mu       sync.Mutex
-	by       cause.Cause
-	until    time.Time
-	loggedAt map[cause.Cause]time.Time
+// Pacer is a middleware that limits the rate. A run gives it small batches, so that the messages leave evenly.
+type Pacer interface {
+	// Portion returns how many messages may leave at once.
+	Portion() int
 }
 
-// Cause returns what holds the partition back, or a zero Cause.
-func (g *Gauge) Cause() cause.Cause {
+// ByLimiter is the cause of a route that its own limiter holds back.
+var ByLimiter = cause.Cause{Kind: cause.Throttled, Side: cause.Step, Object: "limiter"}
+
+// Gauge knows what has held a partition back lately. It is safe for concurrent use.
+type Gauge struct {
+	mu    sync.Mutex
+	holds []hold
+}
+
+type hold struct {
+	by              cause.Cause
+	until, loggedAt time.Time
+}
+
+// Cause returns what holds the partition back, or a zero Cause. A service comes before a limiter.
+func (g *Gauge) Cause() (by cause.Cause) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if time.Now().After(g.until) {
-		return cause.Cause{}
+	for _, h := range g.holds {
+		if time.Now().Before(h.until) && (by.Kind == "" || by == ByLimiter) {
+			by = h.by
+		}
 	}
 
-	return g.by
+	return by
 }
 
 // Note says that the partition pauses. It returns true once a minute, when that is worth a line in the log.
@@ -74,22 +89,17 @@ func (g *Gauge) Note(by cause.Cause, pause time.Duration) (isNews bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	now := time.Now()
-	if until := now.Add(pause + shownFor); until.After(g.until) {
-		g.by, g.until = by, until
+	at := slices.IndexFunc(g.holds, func(h hold) bool { return h.by == by })
+	if at < 0 {
+		at, g.holds = len(g.holds), append(g.holds, hold{by: by})
 	}
 
-	if now.Sub(g.loggedAt[by]) < logInterval {
-		return false
+	h, now := &g.holds[at], time.Now()
+	if h.until, isNews = now.Add(pause+shownFor), now.Sub(h.loggedAt) >= logInterval; isNews {
+		h.loggedAt = now
 	}
 
-	if g.loggedAt == nil {
-		g.loggedAt = map[cause.Cause]time.Time{}
-	}
-
-	g.loggedAt[by] = now
-
-	return true
+	return isNews
 }
 
 // Run is what the components of a run find in their context. Outside a run, such as in a preview, nobody waits.

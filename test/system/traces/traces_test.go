@@ -111,7 +111,7 @@ func TestARecordIsSentAgainWithTheSameTraceparent(t *testing.T) {
 	service := serve(t, func(r *http.Request, _ string) int {
 		answered.Store(time.Now().UnixNano())
 		if sent <- r.Header.Get("Traceparent"); len(sent) == 1 {
-			return http.StatusServiceUnavailable
+			return http.StatusBadGateway
 		}
 
 		return http.StatusOK
