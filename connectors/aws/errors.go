@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
+	"github.com/mqbridge/mqb/internal/throttle"
 )
 
 // isDenied reports whether the identity is known but lacks a permission.
@@ -104,6 +105,11 @@ func (c *client) wrapError(operation string, err error) error {
 
 	wrapped = connectors.Unavailable(wrapped, connectors.RetryAfter(awsclient.RetryAfter(err)))
 	code := codeOf(err)
+
+	if strings.Contains(code, "Throttl") {
+		wrapped = throttle.Mark(wrapped)
+	}
+
 	for _, remedy := range remedies {
 		for name := range strings.FieldsSeq(remedy.codes) {
 			if strings.Contains(code, name) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/throttle"
 )
 
 // doubtfulCodes are those that a record or the service may cause, with their names in bad_record_codes.
@@ -31,8 +32,10 @@ func (w *writer) writeError(ctx context.Context, path string, cause error) error
 	}
 
 	answer, isStatus := status.FromError(cause)
-	if pause := retryDelay(answer); pause > 0 || !isStatus || ctx.Err() != nil {
-		return connectors.Unavailable(err, pause)
+	if pause := retryDelay(answer); pause > 0 {
+		return connectors.Unavailable(throttle.Mark(err), pause)
+	} else if !isStatus || ctx.Err() != nil {
+		return connectors.Unavailable(err, 0)
 	}
 
 	if name, ok := doubtfulCodes[answer.Code()]; ok {
@@ -51,6 +54,8 @@ func (w *writer) writeError(ctx context.Context, path string, cause error) error
 		if text := answer.Message(); strings.Contains(text, "larger than") || strings.Contains(text, "exceeds maximum size") {
 			return batches.TooLarge(&connectors.Error{Class: connectors.ClassData, Err: err})
 		}
+
+		err = throttle.Mark(err)
 	}
 
 	return connectors.Unavailable(err, 0)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 )
@@ -73,6 +74,8 @@ func (w *writer) readEach(items []gjson.Result, a *answer, i, j int, reason stri
 		default:
 			if trouble == nil {
 				trouble = w.unavailable(verdict, a, w.describeItem("the service could not write a document", item, reason))
+				_, outcome := bulkOutcome(item)
+				trouble = throttle.MarkStatus(trouble, int(max(outcome.Get("status").Int(), outcome.Get("code").Int())), 0)
 			}
 
 			failed.Add(i+n, trouble)

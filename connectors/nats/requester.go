@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/micro"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -99,7 +100,8 @@ func serviceError(header nats.Header) error {
 	err := fmt.Errorf("the service refused it: %s %s", code, text)
 	switch status, _ := strconv.Atoi(code); {
 	case status == 401, status == 408, status == 429, status >= 502 && status <= 504, status == 507:
-		return connectors.Unavailable(err, connectors.RetryAfter(header.Get("Retry-After")))
+		pause := connectors.RetryAfter(header.Get("Retry-After"))
+		return connectors.Unavailable(throttle.MarkStatus(err, status, pause), pause)
 	case status >= 500:
 		return &connectors.Error{Class: connectors.ClassRetryable, Err: err}
 	}
