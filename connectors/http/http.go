@@ -16,12 +16,13 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/dial/httplogin"
 	"github.com/mqbridge/mqb/route"
 )
 
 // Config is the endpoint as written in a spec.
 type Config struct {
-	URL    string `yaml:"url" template:"output" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:8080. Output: the URL of the service. Its path and query may have templates, such as /users/${payload:id}. If it has no path, http_path and http_query of the message are appended."`
+	URL    string `yaml:"url" template:"output" reference:"output" names:"nothing" required:"true" doc:"Input: the address to listen on, such as 0.0.0.0:8080. Output: the URL of the service. Its path and query may have templates, such as /users/${payload:id}. If it has no path, http_path and http_query of the message are appended. It may be a reference to a secret, or have one."`
 	Path   string `yaml:"path" names:"nothing" doc:"Input: the exact path of the requests. Without it, the route gets all requests that no other route gets."`
 	Method string `yaml:"method" doc:"Input: the only method to accept. Output: the method for messages without http_method (default POST)."`
 
@@ -42,7 +43,8 @@ type Config struct {
 	CompressionEnabled bool          `yaml:"compression_enabled" default:"false" doc:"Input: compress answers for clients that accept gzip."`
 
 	Headers           map[string]string `yaml:"headers" template:"true" secret:"true" doc:"Output: templates for headers, such as {X-Tenant: \"${payload:tenant}\"}. A missing value or a line break makes the record bad."`
-	BatchConcurrency  int               `yaml:"batch_concurrency" default:"20" min:"1" doc:"Output: how many requests of a batch to send at once. Messages with the same key keep their order. With 1 all do, except one that retry sends again."`
+	Auth              httplogin.Auth    `yaml:"auth" doc:"Output: OAuth2 or AWS signatures."`
+	BatchConcurrency  int               `yaml:"batch_concurrency" default:"20" min:"1" doc:"Output: how many requests of a batch to send at once, or fewer while the service answers 429 or 503. Messages with the same key keep their order. With 1 all do, except one that retry sends again."`
 	PassThroughStatus bool              `yaml:"pass_through_status" default:"false" doc:"Output: accept every status as an answer, including 404 and 500. The status is in the metadata http_status_code."`
 	BadRecordStatuses []int             `yaml:"bad_record_statuses" doc:"Output: statuses that always mean a bad record, such as [404, 500]. It is refused at once, even if no other one passes."`
 	Compression       string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"Output: how to compress bodies."`
@@ -69,11 +71,12 @@ func (*Config) Summary() string {
 	return "The input is a server. Its clients get the answer of the route (see `response` and `request`), or 202 when the message is written. " +
 		"They get 401 for a wrong `basic_auth`, `bearer_token` or `signature` (see [Webhooks](../../../guides/http.md)), 422 if the message was refused, 503 if they should try again, and 504 after `request_timeout_ms`. " +
 		"Headers become metadata in lower case, beside `http_method`, `http_path` and `http_query`. Secret ones, such as `authorization`, become `mqb.src.http_authorization` and are not passed on.\n\n" +
-		"The output sends metadata as headers. The `Idempotency-Key` stays the same when a message is sent again. " +
+		"The output sends metadata as headers. Unless they or the settings name a `Content-Type`, a JSON object or array is sent as `application/json`. The `Idempotency-Key` stays the same when a message is sent again. " +
 		"A value in `url` is escaped, so it stays one segment of the path or one value of the query. `${payload:file | raw}` may have several segments. " +
 		"A missing value, an empty segment and the segments `.` and `..` make the record bad. Messages without a key keep their order if such a template gives them the same URL.\n\n" +
 		"| Status | The message |\n|---|---|\n| 2xx | is written |\n" +
-		"| 401, 402, 407, 408, 421, 425, 426, 429, 502, 503, 504, 507 | waits for the service, at least for `Retry-After` |\n" +
+		"| 429, 503 | slows the route down, and is sent again after `Retry-After` at the earliest |\n" +
+		"| 401, 402, 407, 408, 421, 425, 426, 502, 504, 507 | waits for the service, at least for `Retry-After` |\n" +
 		"| 403, 423, other 5xx | waits; if other records pass, it goes to the dlq after the attempts of `retry` |\n" +
 		"| 3xx, 404, 405, 406, 410, 415, 501, 505 | waits; if other records pass, it is refused |\n| other 4xx | is refused |\n\n" +
 		"If no other record passes, such a message waits without end, also with `retry` and a dlq. To refuse it at once, list its status in `bad_record_statuses`. " +
@@ -127,6 +130,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	if side == route.Input {
 		refuse(hasToken(c.URL), "url", "has a template, which an input doesn't take", "use a fixed address")
 		refuse(c.BadRecordStatuses != nil, "bad_record_statuses", "is only for an output", "remove it")
+		refuse(httplogin.IsSet(c.Auth), "auth", "is only for an output", "an input takes basic_auth, bearer_token or signature")
 		refuse(c.Headers != nil, "headers", "is only for an output", "custom_headers adds headers to answers")
 		if _, err := newVerifier(c.Signature); err != nil {
 			errs = append(errs, err)
@@ -143,7 +147,11 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse(c.PassThroughStatus && len(c.BadRecordStatuses) > 0, "bad_record_statuses", "has no effect with pass_through_status", "keep one of them")
 	httpclient.ValidateBadRecordStatuses(refuse, c.BadRecordStatuses)
 
+	httplogin.Validate(refuse, c.Auth)
+	hasAuthorization := len(c.BearerToken)+len(c.BasicAuth) > 0 || c.headers()["Authorization"] != nil
+
 	for name := range c.Headers {
+		hasAuthorization = hasAuthorization || strings.EqualFold(name, "Authorization")
 		refuse(strings.EqualFold(name, "Authorization") && len(c.BearerToken)+len(c.BasicAuth) > 0, "headers", "would replace the header Authorization of bearer_token or basic_auth", "keep one of them")
 	}
 
@@ -157,6 +165,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 
 	target, err := c.target()
 	refuse(err == nil && target.User != nil && len(c.BearerToken) > 0, "bearer_token", "and the user in url both need the header Authorization", "keep one of them")
+	refuse(httplogin.IsSet(c.Auth) && (hasAuthorization || err == nil && target.User != nil), "auth", "and another login both need the header Authorization", "keep one of them")
 	refuse(err != nil, "url", "is not a URL of a service", "such as https://api.example.com/orders")
 	refuse(err == nil && target.Scheme == "http" && c.TLS.Required, "url", "begins with http://, but tls.required is set", "https://, or remove tls.required")
 	return append(errs, c.TLS.Validate()...)

@@ -13,6 +13,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/dial/httplogin"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -28,7 +30,10 @@ type sink struct {
 	headers     http.Header
 	templates   templates
 	client      *httpclient.Client
+	login       *httplogin.Login
 	rule        *batches.Requests
+	// secretURL is what errors show if the URL has a secret that only the route can find, or "".
+	secretURL string
 }
 
 func newSink(c *Config, site connectors.Site) (connectors.Sink, error) {
@@ -53,7 +58,16 @@ func newSink(c *Config, site connectors.Site) (connectors.Sink, error) {
 	}
 
 	s.rule = batches.NewRequests(site, c.BatchConcurrency, key)
-	s.client, err = httpclient.New(httpclient.Settings{Target: target, TLS: c.TLS, Rules: site.Spec.Access, KeepAlive: c.TCPKeepalive, IdleTimeout: c.PoolIdleTimeout})
+
+	if masked := site.Spec.MaskText(c.URL); site.Spec.HasSecretReferences() && masked != route.MaskURL(c.URL) {
+		s.secretURL = masked
+	}
+
+	settings := httpclient.Settings{Target: target, TLS: c.TLS, Rules: site.Spec.Access, KeepAlive: c.TCPKeepalive, IdleTimeout: c.PoolIdleTimeout}
+	if s.client, err = httpclient.New(settings); err == nil {
+		s.login, err = httplogin.New(c.Auth, settings)
+	}
+
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: http: %w", site.Spec.Name, err), "")
 	}
@@ -105,6 +119,13 @@ func (s *sink) Check(ctx context.Context) error {
 	return nil
 }
 
+// showURL returns the URL of a request without secrets.
+func (s *sink) showURL(address *url.URL) string {
+	return cmp.Or(s.secretURL, route.MaskURL(address.String()))
+}
+
+func (s *sink) mask(text string) string { return s.spec.MaskText(text, s.login.Token()) }
+
 // wrapError says where an error happened.
 func (s *sink) wrapError(operation string, err error) error {
 	if errors.Is(err, context.Canceled) {
@@ -112,7 +133,7 @@ func (s *sink) wrapError(operation string, err error) error {
 	}
 
 	var unverified *tls.CertificateVerificationError
-	wrapped := fmt.Errorf("route %s: http: %s %s: %w", s.spec.Name, operation, route.MaskURL(s.target.String()), err)
+	wrapped := fmt.Errorf("route %s: http: %s %s: %w", s.spec.Name, operation, s.showURL(s.target), fault.Reword(err, s.mask))
 	switch {
 	case access.IsDenied(err):
 		return connectors.Permanent(wrapped, "")
@@ -131,6 +152,8 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 // Close implements connectors.Sink.
 func (s *sink) Close() error {
 	s.client.CloseIdleConnections()
+	s.login.Close()
+
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -26,8 +27,8 @@ func (w *writer) isAnswer(status int) bool {
 // statusError says what a refused request means.
 func (w *writer) statusError(req *http.Request, response *http.Response) error {
 	answer, _ := io.ReadAll(io.LimitReader(response.Body, route.MaskedAnswerBytes))
-	err := fmt.Errorf("route %s: http: %s %s: %s", w.spec.Name, req.Method, route.MaskURL(req.URL.String()), response.Status)
-	if text := w.spec.Excerpt(answer); text != "" {
+	err := fmt.Errorf("route %s: http: %s %s: %s", w.spec.Name, req.Method, w.showURL(req.URL), w.mask(response.Status))
+	if text := w.spec.Excerpt([]byte(w.mask(string(answer)))); text != "" {
 		err = fmt.Errorf("%w: %q", err, text)
 	}
 
@@ -45,7 +46,7 @@ func (w *writer) statusError(req *http.Request, response *http.Response) error {
 
 	switch {
 	case class == connectors.ClassConnection || isTemporary:
-		return connectors.Unavailable(err, pause)
+		return connectors.Unavailable(throttle.MarkStatus(err, response.StatusCode, pause), pause)
 	case isDoubtful && !w.config.blamesRecords:
 		return batches.Doubtful(err)
 	}
@@ -83,7 +84,9 @@ func classifyStatus(status int) (class connectors.Class, isDoubtful bool) {
 func (w *writer) statusHint(response *http.Response, class connectors.Class, isDoubtful bool) string {
 	switch status := response.StatusCode; {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return "check the credentials in basic_auth, bearer_token or custom_headers"
+		return "check the credentials in auth, basic_auth, bearer_token or custom_headers"
+	case status/100 == 3 && w.secretURL != "":
+		return "redirects are not followed: check url"
 	case status/100 == 3:
 		return "redirects are not followed: set url to " + strconv.Quote(route.MaskURL(response.Header.Get("Location")))
 	case isDoubtful:

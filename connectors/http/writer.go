@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -100,7 +101,7 @@ func (w *writer) send(ctx context.Context, batch *message.Batch, i int, replies 
 	}
 
 	req := &r.Request
-	response, err := w.client.Send(limited, &r.Exchange)
+	response, err := w.exchange(limited, r)
 	if err != nil {
 		return w.wrapError(req.Method, err)
 	}
@@ -116,6 +117,28 @@ func (w *writer) send(ctx context.Context, batch *message.Batch, i int, replies 
 	}
 
 	return w.readAnswer(req, response, batch.Msg(i), replies)
+}
+
+// exchange sends a request. If the service has ended an OAuth2 token early, it tries once more with a new one.
+func (w *writer) exchange(ctx context.Context, r *request) (*http.Response, error) {
+	r.Request.ContentLength = int64(len(r.Payload)) // a signature covers it
+
+	for mayRenew := w.login.Token() != ""; ; mayRenew = false {
+		if err := w.login.Authorize(ctx, &r.Request, r.Payload); err != nil {
+			return nil, err
+		}
+
+		response, err := w.client.Send(ctx, &r.Exchange)
+		if err != nil {
+			return nil, err
+		}
+
+		if w.login.NoteStatus(response.StatusCode); !mayRenew || response.StatusCode != http.StatusUnauthorized {
+			return response, nil
+		}
+
+		_ = response.Body.Close()
+	}
 }
 
 // fillRequest makes r the request for a message. Its payload may be a view into the batch.
@@ -155,6 +178,10 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 	}
 
 	r.Payload = batch.Payload(i)
+	if req.Header["Content-Type"] == nil && isJSONDocument(r.Payload) {
+		req.Header["Content-Type"] = typeJSON
+	}
+
 	if w.config.Compression != "none" {
 		req.Header["Accept-Encoding"] = acceptEncoding
 		if int64(len(r.Payload)) >= int64(w.config.Threshold) {
@@ -166,7 +193,14 @@ func (w *writer) fillRequest(r *request, batch *message.Batch, i int) (err error
 	return err
 }
 
+// isJSONDocument reports whether a body is an object or an array. A bare value, such as 21.5, may be meant as text.
+func isJSONDocument(body []byte) bool {
+	text := bytes.TrimLeft(body, " \t\r\n")
+	return len(text) > 0 && (text[0] == '{' || text[0] == '[') && jsontext.Valid(text)
+}
+
 var (
+	typeJSON       = []string{"application/json"}
 	userAgent      = []string{"mqb"}
 	acceptEncoding = []string{"gzip, zstd, lz4"}
 )

@@ -143,7 +143,7 @@ func (r *reader) openNext(ctx context.Context) error {
 		case errors.Is(err, errChanged):
 			r.claim.Log.Warn("the page has changed since the last run, so its first records may be repeated", "records", r.at.Taken)
 			r.at.Taken, r.at.Sum = 0, 0
-		case mayRenew && r.login.Token() == "": // the service has ended the token early
+		case mayRenew && cause.Of(err).Kind == cause.Login: // the service has ended the token early
 			mayRenew = false
 		case !waiter.Wait(ctx, err):
 			return cmp.Or(ctx.Err(), err)

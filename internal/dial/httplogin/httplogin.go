@@ -69,6 +69,7 @@ type Login struct {
 
 	mu             sync.Mutex
 	token          *oauth2.Token
+	isRefused      bool                    // the token is only kept to mask it
 	identity       aws.CredentialsProvider // with AWS signatures, loaded on first use
 	identityClient *http.Client            // of identity
 }
@@ -115,20 +116,24 @@ func (l *Login) Authorize(ctx context.Context, request *http.Request, body []byt
 }
 
 // addToken uses a token until it expires or the service refuses it.
-func (l *Login) addToken(ctx context.Context, request *http.Request) (err error) {
+func (l *Login) addToken(ctx context.Context, request *http.Request) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if !l.token.Valid() {
+	if !l.token.Valid() || l.isRefused {
 		client := l.auth.OAuth2
 		settings := clientcredentials.Config{
 			ClientID: client.ClientID, ClientSecret: client.Secret, TokenURL: l.tokenURL, Scopes: strings.Fields(client.Scope), AuthStyle: oauth2.AuthStyleInParams,
 		}
 
 		sender := &http.Client{Transport: l.tokenClient, Timeout: l.service.ConnectTimeout + tokenTimeout, CheckRedirect: checkRedirect}
-		if l.token, err = settings.Token(context.WithValue(ctx, oauth2.HTTPClient, sender)); err != nil {
+
+		token, err := settings.Token(context.WithValue(ctx, oauth2.HTTPClient, sender))
+		if err != nil {
 			return err
 		}
+
+		l.token, l.isRefused = token, false
 	}
 
 	l.token.SetAuthHeader(request)
@@ -145,7 +150,7 @@ func checkRedirect(next *http.Request, earlier []*http.Request) error {
 	return nil
 }
 
-// Token returns the current OAuth2 token, or "".
+// Token returns the latest OAuth2 token, or "".
 func (l *Login) Token() route.Secret {
 	if l == nil {
 		return ""
@@ -161,7 +166,7 @@ func (l *Login) Token() route.Secret {
 	return route.Secret(l.token.AccessToken)
 }
 
-// NoteStatus forgets a token that the service has refused.
+// NoteStatus makes the next request renew a token that the service has refused.
 func (l *Login) NoteStatus(status int) {
 	if l == nil || status != http.StatusUnauthorized {
 		return
@@ -170,7 +175,7 @@ func (l *Login) NoteStatus(status int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.token = nil
+	l.isRefused = true
 }
 
 func (l *Login) sign(ctx context.Context, request *http.Request, body []byte) error {
