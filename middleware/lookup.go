@@ -406,7 +406,7 @@ func (q *question) ask(ctx context.Context, b *message.Batch) error {
 	}
 
 	q.replies.Clear()
-	err := q.writer.WriteReply(ctx, q.request, 0, q.request.Len(), q.replies)
+	err := askPatiently(ctx, q.writer, q.request, q.replies)
 	var rows *connectors.RowsError
 	if err != nil && !errors.As(err, &rows) {
 		return fmt.Errorf("lookup from %s: %w", q.entry.From.Type, err)
