@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -68,7 +69,7 @@ func (s *Snapshot) newTroubleFinder() *troubleFinder {
 	for _, node := range slices.Sorted(maps.Keys(s.Statuses)) {
 		status := s.Statuses[node]
 		for i := range status.Partitions {
-			if p := &status.Partitions[i]; p.Cause.Kind != "" {
+			if p := &status.Partitions[i]; p.Cause.Kind != "" && p.Cause != throttle.ByLimiter {
 				f.causes[nodePartition{node, partitionKey{p.Route, p.Partition}}] = p
 			}
 		}

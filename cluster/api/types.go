@@ -129,6 +129,8 @@ type Route struct {
 	Stale bool `json:"stale,omitempty"`
 	// Trouble is nil for a healthy or paused route.
 	Trouble *Trouble `json:"trouble,omitempty"`
+	// Note is a sentence about a healthy route, such as one that its limiter holds back, or "".
+	Note string `json:"note,omitempty"`
 	// Health is set only by GET /v1/routes/{route}.
 	Health *Health `json:"health,omitempty"`
 	// Schedule is nil unless the route has one.

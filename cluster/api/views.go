@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -405,6 +406,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 	}
 
 	problems, troubles, fields := s.routeErrors(), s.newTroubleFinder(), s.fieldWarnings()
+	throttled := s.throttledRoutes()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
@@ -460,7 +462,10 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 			v.CatchUpSeconds = -1
 		}
 
-		v.Trouble = troubles.trouble(name, a, byRoute[name])
+		if v.Trouble = troubles.trouble(name, a, byRoute[name]); v.Trouble == nil && throttled[name] == throttle.ByLimiter {
+			v.Note = limiterNote
+		}
+
 		out.Routes = append(out.Routes, v)
 	}
 
