@@ -64,6 +64,9 @@ type SourceCapabilities struct {
 	// Renumbers: if the route has a dlq, each run gives the records new numbers (message.RunNumbers), because
 	// they may come in another order.
 	Renumbers bool
+	// Rereads says when the source gives records again although its position has passed them, or is "".
+	// Not even a transaction can keep those from being written twice.
+	Rereads string
 	// NumberedPosition: sort keys are numbers (message.SortKey), so parts can be
 	// named by them.
 	NumberedPosition bool

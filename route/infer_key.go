@@ -188,6 +188,10 @@ func (j *legJudge) checkPosition() {
 	switch j.source.Resume {
 	case ResumeAtPosition:
 		j.addReason(question, "yes", "")
+		if j.source.Rereads != "" {
+			j.addReason("Is each record read only once?", "not always", j.source.Rereads)
+			j.limitByRepeats("an input that can resume after each record")
+		}
 	case ResumeByRedelivery:
 		j.addReason(question, "no", j.source.Why)
 		j.checkRedelivery()

@@ -143,15 +143,27 @@ func (r *Read) validate(refuse route.Refuser) {
 	}
 }
 
-// conditions say what must hold so that each record is read once. No API promises that, and mqb can't check it.
+// conditions say what must hold so that no record is missed. mqb can't check them.
 var conditions = map[paging]string{
-	byOffset:   "records are only added at the end of the list (otherwise offsets move, and records are skipped or repeated)",
-	byPage:     "the list doesn't change while it is read (otherwise pages move, and records are skipped or repeated)",
-	byResponse: "the API's cursors skip nothing and don't expire, and a page doesn't change (otherwise a restart may repeat or miss its records)",
+	byOffset:   "no record is removed or moved while the list is read (otherwise offsets shift, and other records are skipped)",
+	byPage:     "no record is removed or moved while the list is read (otherwise pages shift, and other records are skipped)",
+	byResponse: "the API's cursors skip no record, and don't expire",
 	byItem:     "the records are sorted by cursor.item, which is unique, and none appears later with a lower value (otherwise records are skipped)",
-	byURL:      "the API's links skip nothing and don't expire, and a page doesn't change (otherwise records may be skipped or repeated)",
-	byEventID:  "each event has an id, and the API resumes after Last-Event-ID (otherwise a new connection skips or repeats events)",
-	unpaged:    "the API gives the same answer after a restart (otherwise all of it is read again)",
+	byURL:      "the API's links skip no record, and don't expire (those with offsets or page numbers skip some if the list changes)",
+	byEventID:  "the API resumes after Last-Event-ID (otherwise the events between two connections are lost)",
+	unpaged:    "the API still has the records after a restart",
+}
+
+// rereads says why a record may be read twice. Only item gives each record a cursor of its own.
+func (p paging) rereads() string {
+	switch p {
+	case byItem:
+		return ""
+	case byEventID:
+		return "an event without an id may come again"
+	default:
+		return "if the list changes, a page may have records that were read before; cursor.item avoids that"
+	}
 }
 
 // capabilities describes the input. A page may have other records when it is requested again, so they have no identity.
@@ -161,7 +173,7 @@ func (r *Read) capabilities() route.SourceCapabilities {
 		Locality: route.Shared, TimeHint: "put the range into read.path", Why: "a page may have other records when it is requested again",
 	}
 	if r != nil {
-		c.EndsItself, c.Condition = r.Stream != "sse", conditions[r.paging()]
+		c.EndsItself, c.Condition, c.Rereads = r.Stream != "sse", conditions[r.paging()], r.paging().rereads()
 		c.OneResult, c.Extends = c.EndsItself, slices.Contains([]paging{byOffset, byItem, byResponse}, r.paging())
 	}
 

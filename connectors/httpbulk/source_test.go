@@ -430,7 +430,15 @@ func TestExplainNamesWhatAChangingListBreaks(t *testing.T) {
 	}
 
 	explained := strings.Join(route.Infer(spec, builtin.Registry()).Lines(), "\n")
-	if !strings.Contains(explained, "As long as: records are only added at the end") || spec.CheckpointStore != "file:///positions.json" {
+	if !strings.HasPrefix(explained, "output: at-least-once") || !strings.Contains(explained, "As long as: no record is removed") || spec.CheckpointStore != "file:///positions.json" {
 		t.Errorf("store %q:\n%s", spec.CheckpointStore, explained)
+	}
+
+	if spec, err = decodeInput(`url: http://127.0.0.1, read: {path: "/a?o={cursor}", cursor: {item: /id}}`); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := route.Infer(spec, builtin.Registry()).Guarantee; got != route.ExactlyOnce {
+		t.Errorf("with a cursor in each record: %s", got)
 	}
 }

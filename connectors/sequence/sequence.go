@@ -98,6 +98,7 @@ func (c *Config) capabilities() route.SourceCapabilities {
 		out.Previewable = out.Previewable && e.Capabilities.Previewable
 		out.CountsRows = out.CountsRows || e.Capabilities.CountsRows
 		out.Renumbers = out.Renumbers || e.Capabilities.Renumbers
+		out.Rereads = cmp.Or(out.Rereads, e.Capabilities.Rereads)
 		out.Mutable = out.Mutable || e.Capabilities.Mutable
 		out.Random = out.Random || e.Capabilities.Random
 		out.Versioned = out.Versioned || e.Capabilities.Versioned
