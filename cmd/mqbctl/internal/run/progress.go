@@ -95,6 +95,8 @@ func (p *progress) Update(s Summary, runs []actors.Run, now time.Time) {
 		}
 
 		line += "; " + trouble
+	} else if by := heldBackBy(runs); by != "" {
+		line += "; held back by " + by
 	} else if still, age := now.Sub(p.moved), p.expectedWait(runs); age > 0 && still >= stallAfter && still < age+stallAfter {
 		line += fmt.Sprintf("; collecting %s for the next part (roll.age is %s)", wording.Count(waiting, "record"), age)
 	} else if still >= stallAfter {

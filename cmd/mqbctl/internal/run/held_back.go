@@ -1,0 +1,20 @@
+package run
+
+import (
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/throttle"
+)
+
+// heldBackBy names what slows the runs down, or returns "". A service comes before a limiter.
+func heldBackBy(runs []actors.Run) (by string) {
+	for _, r := range runs {
+		if r.Status.Cause == throttle.ByLimiter {
+			by = "the limiter"
+		} else if r.Status.Cause.Kind == cause.Throttled {
+			return "a busy service"
+		}
+	}
+
+	return by
+}

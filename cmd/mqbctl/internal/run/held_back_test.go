@@ -1,0 +1,20 @@
+package run
+
+import (
+	"testing"
+
+	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/throttle"
+)
+
+func TestProgressNamesAServiceBeforeALimiter(t *testing.T) {
+	runs := make([]actors.Run, 3)
+	runs[1].Status.Cause, runs[2].Status.Cause = throttle.ByLimiter, cause.Cause{Kind: cause.Throttled, Side: cause.Output}
+
+	for i, want := range []string{"", "the limiter", "a busy service"} {
+		if got := heldBackBy(runs[:i+1]); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
