@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -40,4 +41,32 @@ func TestARunUsesUpTheTimesUntilNow(t *testing.T) {
 			t.Errorf("%s: %+v", name, runs)
 		}
 	}
+}
+
+func TestARunWaitsForTheLastOwner(t *testing.T) {
+	inBubble(t, func(w *testCluster) {
+		const plain = "input: {listed: {name: r, ends: true}}\noutput: {sunk: {}}\n"
+
+		w.inventory.setPartitions("r", "p")
+		w.putRoute("r", func(r *lease.Route) { r.Spec = plain })
+		w.startNode("n1")
+		w.waitFor(time.Minute, spreadEvenly(1, "n1"))
+
+		w.drainTime.Store(int64(8 * time.Second))
+		w.putRoute("r", func(r *lease.Route) { r.Spec, r.Generation, r.Runs.Requested = plain+"schedule: '@yearly'\n", 2, true })
+
+		changed := time.Now()
+		w.waitFor(time.Minute, func(view) error {
+			kv, _ := w.mirror.Snapshot().Get(w.keys.Route("r"))
+			if stored, _ := lease.Decode[lease.Route](kv.Value); !stored.Runs.IsRunning() {
+				return errors.New("no run has begun")
+			}
+
+			return nil
+		})
+
+		if waited := time.Since(changed); waited < 8*time.Second {
+			t.Errorf("the run began after %s, while the partition was draining", waited)
+		}
+	})
 }

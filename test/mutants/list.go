@@ -99,6 +99,12 @@ var mutants = []mutant{
 	{"the scheduler's writes compare its term", "cluster/scheduler.go",
 		`s.cfg.Coordinator, s.election.guard(), ops)`, `s.cfg.Coordinator, nil, ops)`,
 		"cluster", "TestFrozenLeadersWriteIsRefusedAfterItWokeUp"},
+	{"a scheduled time is used up once", "cluster/schedules.go",
+		`[]lease.Compare{lease.ModRevisionIs(r.Key, r.ModRevision)}`, `nil`,
+		"test/simulation", "TestScheduledTimesRunOnce"},
+	{"a scheduled run waits for the owners of the last", "cluster/schedules.go",
+		`len(owners) > 0`, `len(owners) < 0`,
+		"cluster", "TestARunWaitsForTheLastOwner"},
 
 	// Parts.
 	{"the intent is committed before its part", "actors/pipeline/parts.go",
