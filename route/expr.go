@@ -185,6 +185,11 @@ func ParseSQLEnv(query string, env LookupEnv) (*SQL, error) {
 	return expr.ParseSQLEnv(query, env)
 }
 
+// ParseSQLOf is ParseSQL with the comments, quotes and escapes of a database, such as MySQL's # and \'.
+func ParseSQLOf(system message.System, query string) (*SQL, error) {
+	return expr.ParseSQLOf(system, query)
+}
+
 // SkipQuoted returns the end of the literal, quoted name, comment or dollar
 // quote that begins at i, or i if none does.
 func SkipQuoted(s string, i int) (int, error) {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // Mask replaces secrets.
@@ -159,7 +159,7 @@ func maskLiterals(s, quotes string) string {
 
 		literal := s[start+1 : end]
 		b.WriteString(s[:start+1])
-		if start > 1 && s[start-1] == '[' && (expr.IsWordByte(s[start-2]) || s[start-2] == ']') {
+		if start > 1 && s[start-1] == '[' && (sqllex.IsWordByte(s[start-2]) || s[start-2] == ']') {
 			b.WriteString(literal) // meta["x-token"] is a name
 		} else {
 			b.WriteString(Mask)

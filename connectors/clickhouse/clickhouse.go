@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tested"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -83,7 +84,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	refuse(c.Password != "" && c.Username == "", "username", "is missing, but there is a password", "")
 	refuse(side == route.Input && !namePattern.MatchString(c.CursorColumn), "cursor_column", "is not the name of a column", "a column with rising values, such as id")
 	if c.LookupQuery != "" {
-		_, err := route.ParseSQL(c.LookupQuery)
+		_, err := route.ParseSQLOf(message.SystemClickHouse, c.LookupQuery)
 		refuse(err != nil, "lookup_query", fmt.Sprint(err), "")
 	}
 

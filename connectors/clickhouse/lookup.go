@@ -28,7 +28,7 @@ type finder struct {
 }
 
 func (c *client) newFinder(claim connectors.Claim) (connectors.Writer, error) {
-	statement, err := route.ParseSQL(c.config.LookupQuery)
+	statement, err := route.ParseSQLOf(message.SystemClickHouse, c.config.LookupQuery)
 	if err != nil {
 		return nil, connectors.Permanent(c.wrapError("lookup_query", err), "")
 	}

@@ -1,9 +1,10 @@
 package clickhouse
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // Engine is what the definition of a table says after its columns. Expressions are lists of words.
@@ -17,10 +18,14 @@ type Engine struct {
 	columns, ExpiringColumns []string
 }
 
-var wordPattern = regexp.MustCompile(`(?s)'(?:[^'\\]|\\.)*'|` + "`(?:[^`\\\\]|\\\\.)*`" + `|\w+|\S`)
-
 // SplitWords returns the names, literals and signs of an expression.
-func SplitWords(sql string) []string { return wordPattern.FindAllString(sql, -1) }
+func SplitWords(sql string) (words []string) {
+	for token := range sqllex.ClickHouse.Tokens(sql) {
+		words = append(words, token.Text)
+	}
+
+	return words
+}
 
 var unescapes = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\t`, "\t", `\r`, "\r", `\b`, "\b", `\f`, "\f", `\0`, "\x00", `\`, "")
 

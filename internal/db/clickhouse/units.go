@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/sqllex"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -66,24 +67,6 @@ func hasOtherUnit(typ string, unit message.Unit) bool {
 
 // cutArgument cuts at the first comma outside of parentheses and quotes.
 func cutArgument(arguments string) (first, rest string) {
-	var quote byte
-	for i, depth := 0, 0; i < len(arguments); i++ {
-		switch c := arguments[i]; {
-		case c == '\\':
-			i++
-		case c == quote:
-			quote = 0
-		case quote != 0:
-		case c == '\'', c == '`':
-			quote = c
-		case c == '(':
-			depth++
-		case c == ')':
-			depth--
-		case c == ',' && depth == 0:
-			return arguments[:i], arguments[i+1:]
-		}
-	}
-
-	return arguments, ""
+	first, rest = sqllex.ClickHouse.Cut(arguments, ",")
+	return first, strings.TrimPrefix(rest, ",")
 }

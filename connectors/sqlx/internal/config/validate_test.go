@@ -13,7 +13,7 @@ func TestValidateSaysWhatToDo(t *testing.T) {
 	const good = "INSERT INTO t (a) VALUES (${payload:a})"
 	for want, cfg := range map[string]Config{
 		"bulk_copy: needs PostgreSQL": {URL: "mysql://h/db", InsertQuery: good, BulkCopy: true},
-		"takes a token for quoted":    {URL: "mysql://h/db", InsertQuery: "INSERT INTO t (a, b) VALUES ('\\', ${payload:a}, ' ')"},
+		"' is never closed":           {URL: "mysql://h/db", InsertQuery: "INSERT INTO t (a, b) VALUES ('\\', ${payload:a}, ' ')"},
 		"tls: a file has no":          {URL: "sqlite:///f.db", Table: "t", TLS: tlsconfig.Config{Required: true}},
 		"must begin with postgres://": {URL: "oracle://h/db", Table: "t"},
 		"table: is required":          {URL: "postgres://h/db"},

@@ -3,6 +3,8 @@ package dialect
 import (
 	"fmt"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // TableName is the name of a table in the spelling of the database.
@@ -17,12 +19,12 @@ func ParseTableName(s string) (TableName, error) {
 	for rest := s; ; {
 		var part string
 		if strings.HasPrefix(rest, `"`) {
-			n := QuoteLen(rest, 0, false)
-			if n < 2 || rest[n-1] != '"' {
+			quoted := sqllex.Postgres.At(rest, 0)
+			if quoted.Unclosed != "" {
 				return TableName{}, fmt.Errorf("%s: a quote is never closed", s)
 			}
 
-			part, rest = strings.ReplaceAll(rest[1:n-1], `""`, `"`), rest[n:]
+			part, rest = quoted.Content(), rest[quoted.To:]
 		} else {
 			n := strings.IndexByte(rest+".", '.')
 			part, rest = rest[:n], rest[n:]
@@ -49,19 +51,4 @@ func ParseTableName(s string) (TableName, error) {
 	}
 
 	return TableName{Schema: parts[0], Table: parts[1]}, nil
-}
-
-// QuoteLen returns the end of the quoted text that begins at s[prefix], or len(s) if it is never closed.
-func QuoteLen(s string, prefix int, backslashes bool) int {
-	quote := s[prefix]
-	for i := prefix + 1; i < len(s); i++ {
-		switch {
-		case backslashes && s[i] == '\\', s[i] == quote && i+1 < len(s) && s[i+1] == quote:
-			i++
-		case s[i] == quote:
-			return i + 1
-		}
-	}
-
-	return len(s)
 }

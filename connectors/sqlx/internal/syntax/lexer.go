@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // Word is one word of a query, at position [from, to).
@@ -22,7 +22,7 @@ const (
 	WordName   WordKind = iota
 	WordParam           // $1
 	wordQuoted          // 'text', "name", $$text$$
-	wordOther           // one character of punctuation or of a number
+	wordOther           // digits, or one character of punctuation
 )
 
 // IsKeyword compares an unquoted word, in any letter case.
@@ -32,12 +32,11 @@ func (w Word) IsKeyword(keyword string) bool {
 
 // Name returns the name that a word stands for, without its quotes.
 func (w Word) Name() string {
-	if w.Kind != wordQuoted {
+	if w.Kind != wordQuoted || len(w.Text) < 2 {
 		return w.Text
 	}
 
-	inner, quote := w.Text[1:len(w.Text)-1], w.Text[len(w.Text)-1:]
-	return strings.ReplaceAll(inner, quote+quote, quote)
+	return sqllex.Token{Kind: sqllex.Quoted, Text: w.Text}.Content()
 }
 
 // NestingChange is +1 for an opening parenthesis and -1 for a closing one.
@@ -56,78 +55,28 @@ func (w Word) NestingChange() int {
 
 // SplitWords splits a query into words, without white space and comments. A quote or comment that
 // is never closed reaches to the end.
-func SplitWords(s string, d dialect.Dialect) []Word {
-	var words []Word
-	for at := 0; at < len(s); {
-		kind, n := wordAt(s[at:], d)
-		if n > 0 {
-			words = append(words, Word{Kind: kind, Text: s[at : at+n], From: at, To: at + n})
-			at += n
-		} else {
-			at -= n
+func SplitWords(s string, d dialect.Dialect) (words []Word) {
+	for at, lexer := 0, sqllex.Of(d.System()); at < len(s); {
+		token := lexer.At(s, at)
+		word := Word{Kind: wordOther, From: at, To: token.To}
+		switch digits := len(s[at+1:]) - len(strings.TrimLeft(s[at+1:], "0123456789")); {
+		case s[at] == '$' && digits > 0:
+			word.Kind, word.To = WordParam, at+1+digits
+		case s[at]-'0' <= 9:
+			word.To = at + 1 + digits // a keyword may follow directly, as in 1.5INTO
+		case token.Kind == sqllex.Word:
+			word.Kind = WordName
+		case token.Kind == sqllex.Quoted:
+			word.Kind = wordQuoted
+		}
+
+		if word.Text, at = s[at:word.To], word.To; token.Kind > sqllex.Comment {
+			words = append(words, word)
 		}
 	}
 
 	return words
 }
-
-// wordAt returns the kind and length of the word at the start of s. A negative length means
-// text to skip.
-func wordAt(s string, d dialect.Dialect) (WordKind, int) {
-	c := s[0]
-	switch {
-	case strings.IndexByte(" \t\r\n\f\v", c) >= 0:
-		return 0, -1
-	case strings.HasPrefix(s, "--"), strings.HasPrefix(s, "/*"):
-		end, err := route.SkipQuoted(s, 0)
-		if err != nil {
-			end = len(s)
-		}
-
-		return 0, -end
-	case d == dialect.MySQL && c == '#':
-		return 0, -len(s[:strings.IndexAny(s+"\n", "\r\n")])
-	case c == '\'' || c == '"':
-		return wordQuoted, dialect.QuoteLen(s, 0, d == dialect.MySQL)
-	case d != dialect.Postgres && c == '`':
-		return wordQuoted, dialect.QuoteLen(s, 0, false)
-	case d == dialect.SQLite && c == '[':
-		return wordQuoted, min(len(s), strings.IndexByte(s+"]", ']')+1)
-	case (c == 'e' || c == 'E') && len(s) > 1 && s[1] == '\'':
-		return wordQuoted, dialect.QuoteLen(s, 1, true)
-	case c == '$':
-		n := nameLen(s[1:]) + 1
-		if d == dialect.Postgres && n < len(s) && s[n] == '$' {
-			tag := s[:n+1]
-			return wordQuoted, min(len(s), len(tag)+strings.Index(s[len(tag):]+tag, tag)+len(tag))
-		}
-
-		if n == 1 || !isDigit(s[1]) {
-			return wordOther, 1
-		}
-
-		return WordParam, n
-	case isDigit(c) || !isName(c):
-		return wordOther, 1
-	}
-
-	return WordName, nameLen(s)
-}
-
-func nameLen(s string) int {
-	n := 0
-	for n < len(s) && (isName(s[n]) || isDigit(s[n])) {
-		n++
-	}
-
-	return n
-}
-
-func isName(c byte) bool {
-	return c == '_' || c|0x20 >= 'a' && c|0x20 <= 'z' || c >= 0x80
-}
-
-func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
 // IsAnyKeyword is IsKeyword for several.
 func (w Word) IsAnyKeyword(keywords ...string) bool {

@@ -14,7 +14,7 @@ var rowStatements = []string{"INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE", "
 
 // SplitStatements returns the statements of before_load or after_load.
 func SplitStatements(text string, d dialect.Dialect) (statements []string, err error) {
-	if _, err := route.ParseSQL(text); err != nil {
+	if _, err := route.ParseSQLOf(d.System(), text); err != nil {
 		return nil, err
 	}
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/internal/sqllex"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -65,14 +66,18 @@ func ParseStatement(query string, d dialect.Dialect) (*Statement, error) {
 
 // ParseQuery parses a query with tokens.
 func ParseQuery(query string, d dialect.Dialect) (*Statement, error) {
-	q, err := route.ParseSQL(strings.TrimRight(strings.TrimSpace(query), "; \n\t\r"))
+	q, err := route.ParseSQLOf(d.System(), strings.TrimRight(strings.TrimSpace(query), "; \n\t\r"))
 	if err != nil {
 		return nil, err
 	}
 
 	for i, s := range q.Segments {
-		if i > 0 && s != "" && (isDigit(s[0]) || isName(s[0])) {
+		if i > 0 && s != "" && sqllex.IsWordByte(s[0]) {
 			return nil, fmt.Errorf("%.20q directly follows a token", s)
+		}
+
+		if i < len(q.Tokens) && s != "" && (sqllex.IsWordByte(s[len(s)-1]) || s[len(s)-1] == '$') {
+			q.Segments[i] += " " // LIMIT$1 would be one name
 		}
 
 		for _, ns := range []string{"payload", "metadata", "message"} {
@@ -94,10 +99,8 @@ func ParseQuery(query string, d dialect.Dialect) (*Statement, error) {
 		}
 	}
 
-	// ParseSQL knows the quotes of PostgreSQL. In those of another database, a value could
-	// end the quotes.
 	if values != len(stmt.Tokens) {
-		return nil, errors.New(d.String() + " takes a token for quoted text or a comment: remove the quotes, and write '' instead of \\' within text")
+		return nil, errors.New("parameters are written as ${…}, not as $1")
 	}
 
 	stmt.findValues(words)

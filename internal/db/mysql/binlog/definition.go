@@ -3,6 +3,8 @@ package binlog
 import (
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // Definition is the result of SHOW CREATE TABLE.
@@ -78,11 +80,8 @@ func (d Definition) Find(kind ItemKind, name string) *Item {
 // splitItems returns the texts between the commas of the first parentheses, and the text after them.
 func splitItems(create string) (items []string, rest string) {
 	depth, start := 0, 0
-	for i := 0; i < len(create); i++ {
-		switch char := create[i]; char {
-		case '`', '\'':
-			_, after := cutQuoted(create[i:], char == '\'')
-			i = len(create) - len(after) - 1
+	for next := range sqllex.MySQL.Tokens(create) {
+		switch i := next.From; create[i] {
 		case '(':
 			if depth++; depth == 1 {
 				start = i + 1

@@ -3,6 +3,8 @@ package binlog
 import (
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // token is a word, a quoted name, a text or a sign of a statement.
@@ -17,11 +19,7 @@ func (t token) is(words ...string) bool {
 }
 
 func (t token) isName() bool {
-	return t.quote == '`' || t.quote == '"' || t.quote == 0 && t.text != "" && isWordByte(t.text[0])
-}
-
-func isWordByte(b byte) bool {
-	return b >= 0x80 || b == '_' || b == '$' || '0' <= b && b <= '9' || 'a' <= b|0x20 && b|0x20 <= 'z'
+	return t.quote == '`' || t.quote == '"' || t.quote == 0 && t.text != "" && (sqllex.IsWordByte(t.text[0]) || t.text[0] == '$')
 }
 
 func tokenize(query string, session Session) (tokens []token) {
@@ -31,50 +29,20 @@ func tokenize(query string, session Session) (tokens []token) {
 
 // scanTokens splits a statement. Comments are left out, except those that the server runs: /*!50100 … */.
 func scanTokens(query string, session Session, use func(next token, start, end int)) {
-	isInCode := false // of such a comment
-	for size := len(query); query != ""; {
-		start := size - len(query)
-		switch first := query[0]; {
-		case first <= ' ':
-			query = query[1:]
-		case strings.HasPrefix(query, "/*!"), strings.HasPrefix(query, "/*M!"):
-			_, query, _ = strings.Cut(query, "!")
-			query, isInCode = strings.TrimLeft(query, "0123456789"), true
-		case strings.HasPrefix(query, "*/") && isInCode:
-			query, isInCode = query[2:], false
-		case strings.HasPrefix(query, "/*"):
-			_, query, _ = strings.Cut(query[2:], "*/")
-		case first == '#', strings.HasPrefix(query, "--") && (len(query) == 2 || query[2] <= ' '):
-			_, query, _ = strings.Cut(query, "\n")
-		case first == '`' || first == '"' || first == '\'':
-			var text string
-			text, query = cutQuoted(query, !session.noEscapes && (first == '\'' || first == '"' && !session.ansiQuotes))
-			use(token{text: text, quote: first}, start, size-len(query))
-		default:
-			end := 1
-			for isWordByte(first) && end < len(query) && isWordByte(query[end]) {
-				end++
-			}
-
-			use(token{text: query[:end]}, start, start+end)
-			query = query[end:]
-		}
-	}
-}
-
-// cutQuoted returns what is between the quotes at the start of a query, and the rest.
-func cutQuoted(query string, hasEscapes bool) (text, rest string) {
-	quote := query[:1]
-	for i := 1; i < len(query); i++ {
-		switch {
-		case query[i] == '\\' && hasEscapes, query[i] == quote[0] && strings.HasPrefix(query[i+1:], quote):
-			i++
-		case query[i] == quote[0]:
-			return strings.ReplaceAll(query[1:i], quote+quote, quote), query[i+1:]
-		}
+	dialect := sqllex.MySQL
+	if dialect.RunsComments = true; session.noEscapes {
+		dialect.Escaping = ""
+	} else if session.ansiQuotes {
+		dialect.Escaping = "'"
 	}
 
-	return query[1:], ""
+	for next := range dialect.Tokens(query) {
+		if next.Kind == sqllex.Quoted {
+			use(token{text: next.Content(), quote: next.Text[0]}, next.From, next.To)
+		} else {
+			use(token{text: next.Text}, next.From, next.To)
+		}
+	}
 }
 
 // parser moves through the tokens of a statement.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
 // Entry is an item of the archive's table of contents.
@@ -22,10 +24,7 @@ type Entry struct {
 	Statements []string
 }
 
-var (
-	namePattern   = regexp.MustCompile(`^-- Name: (.*); Type: ([A-Z ]+); Schema: `)
-	dollarPattern = regexp.MustCompile(`^\$([A-Za-z_]\w*)?\$`)
-)
+var namePattern = regexp.MustCompile(`^-- Name: (.*); Type: ([A-Z ]+); Schema: `)
 
 // parser reads the output of pg_restore --verbose, since the format of the archive itself is private.
 type parser struct {
@@ -104,32 +103,12 @@ func (p *parser) addStatement(statement string) {
 	}
 }
 
-// statementEnd returns the place of the first semicolon that ends a line outside of quotes, or -1. pg_dump doubles a
-// quote within quotes, and never escapes it with a backslash.
+// statementEnd returns the place of the first semicolon that ends a line outside of quotes, or -1.
 func statementEnd(script string) int {
-	for i := 0; i < len(script); i++ {
-		quote := ""
-		switch script[i] {
-		case ';':
-			if strings.HasPrefix(script[i:], ";\n") {
-				return i
-			}
-		case '\'', '"':
-			quote = script[i : i+1]
-		case '$':
-			quote = dollarPattern.FindString(script[i:])
+	for token := range sqllex.Postgres.Tokens(script) {
+		if strings.HasPrefix(script[token.From:], ";\n") {
+			return token.From
 		}
-
-		if quote == "" {
-			continue
-		}
-
-		length := strings.Index(script[i+len(quote):], quote)
-		if length < 0 {
-			return -1
-		}
-
-		i += length + 2*len(quote) - 1
 	}
 
 	return -1

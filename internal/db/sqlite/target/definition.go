@@ -1,16 +1,12 @@
 package target
 
 import (
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/mqbridge/mqb/internal/db/sqltarget"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/sqllex"
 )
-
-// sqliteToken matches a comment, a quoted text, a word or any other character.
-var sqliteToken = regexp.MustCompile("(?s)--[^\n]*|/\\*.*?\\*/|(?:'[^']*')+|(?:\"[^\"]*\")+|(?:`[^`]*`)+|\\[[^\\]]*\\]|[\\w$[:^ascii:]]+|\\S")
 
 // phrase is a part of a statement. Each element is a token or a group in parentheses, with the spaces and comments before it.
 type phrase []word
@@ -25,13 +21,12 @@ func (p phrase) String() string {
 func splitList(text string) []phrase {
 	list := []phrase{nil}
 	depth, start, end := 0, 0, 0
-	for _, span := range sqliteToken.FindAllStringIndex(text, -1) {
-		token := text[span[0]:span[1]]
+	for token := range sqllex.SQLite.Tokens(text) {
 		if depth == 0 {
-			start = span[0]
+			start = token.From
 		}
 
-		switch token {
+		switch token.Text {
 		case "(":
 			depth++
 		case ")":
@@ -39,11 +34,11 @@ func splitList(text string) []phrase {
 		}
 
 		switch {
-		case depth != 0, strings.HasPrefix(token, "--"), strings.HasPrefix(token, "/*"):
-		case token == ",":
-			list, end = append(list, nil), span[1]
+		case depth != 0:
+		case token.Text == ",":
+			list, end = append(list, nil), token.To
 		default:
-			list[len(list)-1], end = append(list[len(list)-1], word{text[end:start], text[start:span[1]]}), span[1]
+			list[len(list)-1], end = append(list[len(list)-1], word{text[end:start], text[start:token.To]}), token.To
 		}
 	}
 
