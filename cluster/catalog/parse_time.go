@@ -5,23 +5,21 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/timetext"
 )
 
 // TimeForms has an example of each form that ParseTime reads.
 const TimeForms = "2026-03-01T14:30:00+01:00, 2026-03-01 (UTC), or a duration ago such as 90m or 7d"
 
-// timeLayouts are tried in this order. time.Parse also accepts a fraction after the seconds.
-var timeLayouts = []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly}
-
 // agoPattern has days and the rest of a duration. Five digits of days can't overflow a time.Duration.
 var agoPattern = regexp.MustCompile(`^-?(?:(\d{1,5})d)?((?:\d+(?:\.\d+)?[hms])*)(?: ago)?$`)
 
-// ParseTime reads a time that a person wrote: RFC 3339, a date, now, or a duration before now. A time
+// ParseTime reads a time that a person wrote: a date with an optional time, now, or a duration before now. A time
 // without a zone is in UTC, so that it means the same on every machine. The result is in UTC.
 func ParseTime(text string, now time.Time) (time.Time, error) {
-	t, ok := parseAbsolute(text)
+	t, ok := timetext.Parse(text, time.UTC)
 	if !ok {
 		var ago time.Duration
 		if ago, ok = parseAgo(text); !ok {
@@ -37,17 +35,6 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	}
 
 	return t, nil
-}
-
-func parseAbsolute(text string) (time.Time, bool) {
-	text = strings.Replace(strings.ToUpper(text), " ", "T", 1)
-	for _, layout := range timeLayouts {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t, true
-		}
-	}
-
-	return time.Time{}, false
 }
 
 func parseAgo(text string) (time.Duration, bool) {

@@ -3,6 +3,8 @@ package catalog
 import (
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/testkit"
 )
 
 var parseNow = time.Date(2026, 3, 10, 12, 0, 0, 500, time.FixedZone("", 3600))
@@ -57,4 +59,13 @@ func FuzzParseTime(f *testing.F) {
 			t.Errorf("%q is %v, and then %v, %v", text, parsed, again, err)
 		}
 	})
+}
+
+func TestParseTimeReadsEachSpelling(t *testing.T) {
+	t.Parallel()
+	for text, want := range testkit.TimeSpellings {
+		if got, err := ParseTime(text, parseNow); err != nil || FormatTime(got) != want {
+			t.Errorf("%q: got %v, %v", text, got, err)
+		}
+	}
 }

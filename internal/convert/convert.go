@@ -138,6 +138,8 @@ type Converter struct {
 	Target message.System
 	// HasDateOrder means that the user has told the server how to read 03.04.2026.
 	HasDateOrder bool
+	// ReadsAllTimes also reads the rare forms of a time, which are otherwise left to the server.
+	ReadsAllTimes bool
 	// HasFirstRounding makes on_inexact: round give the results of the first release, ec8e20a.
 	HasFirstRounding bool
 	// Rounded has the values that FitField has rounded.

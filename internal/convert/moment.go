@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -47,9 +48,7 @@ func momentOf(t time.Time) Moment {
 
 // Time returns the moment in UTC. It returns false if the calendar has no such day, as for 0000-00-00.
 func (m Moment) Time() (time.Time, bool) {
-	day := time.Date(m.Year, time.Month(m.Month), m.Day, 0, 0, 0, 0, time.UTC)
-	seconds := m.Hour*3600 + m.Minute*60 + m.Second - m.offset
-	return day.Add(time.Duration(seconds)*time.Second + time.Duration(m.Nanosecond)), day.Day() == m.Day && int(day.Month()) == m.Month
+	return timetext.Parts{Year: m.Year, Month: m.Month, Day: m.Day, Hour: m.Hour, Minute: m.Minute, Second: m.Second, Nanosecond: m.Nanosecond, Offset: m.offset}.Time()
 }
 
 // HasClock reports whether it is not at midnight.
@@ -109,163 +108,18 @@ func appendPadded(dst []byte, number, width int) []byte {
 
 func isInfinite(text []byte) bool { return string(text) == "infinity" || string(text) == "-infinity" }
 
-// scanner reads the parts of a date from left to right.
-type scanner struct{ rest []byte }
-
-// number reads at most 9 digits, and returns how many there were.
-func (s *scanner) number() (number, digits int) {
-	for ; digits < 9 && digits < len(s.rest) && s.rest[digits]-'0' <= 9; digits++ {
-		number = number*10 + int(s.rest[digits]-'0')
-	}
-
-	s.rest = s.rest[digits:]
-	return number, digits
-}
-
-// skip reads one of the characters, if the text continues with one.
-func (s *scanner) skip(characters string) bool {
-	for i := range len(characters) {
-		if len(s.rest) > 0 && s.rest[0] == characters[i] {
-			s.rest = s.rest[1:]
-			return true
-		}
-	}
-
-	return false
-}
-
-// word reads a word in any letter case, after an optional space.
-func (s *scanner) word(word string) bool {
-	rest := bytes.TrimPrefix(s.rest, []byte(" "))
-	if len(rest) < len(word) || !bytes.EqualFold(rest[:len(word)], []byte(word)) {
-		return false
-	}
-
-	s.rest = rest[len(word):]
-	return true
-}
-
-// dateParts reads three numbers with separators between them.
-func (s *scanner) dateParts() (parts, digits [3]int, ok bool) {
-	for i := range parts {
-		if i > 0 && !s.skip("-./ ") {
-			return parts, digits, false
-		}
-
-		s.skip(" ") // as in 3. 4. 2026
-		if parts[i], digits[i] = s.number(); digits[i] == 0 {
-			return parts, digits, false
-		}
-	}
-
-	return parts, digits, true
-}
-
 // needsOrder reports whether a text begins with a date whose first number may be day, month or year.
 func needsOrder(text []byte) bool {
-	s := scanner{text}
-	_, digits, ok := s.dateParts()
+	_, digits, ok := timetext.LeadingNumbers(text)
 	return ok && digits[0] <= 2
 }
 
-// parseMoment reads ISO 8601 as databases write it. With the order DMY or MDY, it also reads dates that
-// end with a year of four digits.
-func parseMoment(text []byte, order string) (m Moment, ok bool) {
-	s := scanner{text}
-	parts, digits, ok := s.dateParts()
-	switch {
-	case !ok || digits[1] > 2:
-		return m, false
-	case digits[0] >= 4 && digits[2] <= 2:
-		m.Year, m.Month, m.Day = parts[0], parts[1], parts[2]
-	case digits[2] == 4 && order == "DMY":
-		m.Day, m.Month, m.Year = parts[0], parts[1], parts[2]
-	case digits[2] == 4 && order == "MDY":
-		m.Month, m.Day, m.Year = parts[0], parts[1], parts[2]
-	default:
-		return m, false
-	}
-
-	if len(s.rest) > 0 && !bytes.Equal(s.rest, []byte(" BC")) && !(s.clock(&m) && s.zone(&m)) {
-		return m, false
-	}
-
-	if s.word("BC") {
-		m.Year = 1 - m.Year
-	}
-
-	return m, len(s.rest) == 0 && m.Month <= 12 && m.Day <= 31
+func parseMoment(text []byte, order string) (Moment, bool) {
+	return momentOfParts(timetext.Scan(text, order))
 }
 
-// clock reads the time of day after a date.
-func (s *scanner) clock(m *Moment) bool {
-	s.skip(",")
-	if !s.skip("Tt ") {
-		return false
-	}
-
-	var hourDigits, minuteDigits int
-	m.Hour, hourDigits = s.number()
-	s.skip(":")
-	m.Minute, minuteDigits = s.number()
-	if s.skip(":") {
-		m.Second, _ = s.number()
-		if s.skip(".,") {
-			s.fraction(m)
-		}
-	}
-
-	if isAfternoon := s.word("PM"); isAfternoon || s.word("AM") {
-		if m.Hour < 1 || m.Hour > 12 {
-			return false
-		}
-
-		if m.Hour %= 12; isAfternoon {
-			m.Hour += 12
-		}
-	}
-
-	return hourDigits > 0 && minuteDigits == 2 && m.Hour < 24 && m.Minute < 60 && m.Second < 60
-}
-
-func (s *scanner) fraction(m *Moment) {
-	var digits int
-	for m.Nanosecond, digits = s.number(); digits < 9; digits++ {
-		m.Nanosecond *= 10
-	}
-
-	for len(s.rest) > 0 && s.rest[0]-'0' <= 9 {
-		m.isFiner, s.rest = m.isFiner || s.rest[0] != '0', s.rest[1:]
-	}
-}
-
-// zone reads an optional offset, such as Z, +02, +0200 or +00:53:28.
-func (s *scanner) zone(m *Moment) bool {
-	if s.word("Z") || s.word("UTC") {
-		m.hasOffset = true
-		return true
-	}
-
-	isWest := s.word("-")
-	if !isWest && !s.word("+") {
-		return true
-	}
-
-	hours, digits := s.number()
-	var minutes, seconds int
-	if digits == 4 {
-		hours, minutes = hours/100, hours%100
-	} else if s.skip(":") {
-		if minutes, _ = s.number(); s.skip(":") {
-			seconds, _ = s.number()
-		}
-	}
-
-	if m.offset, m.hasOffset = hours*3600+minutes*60+seconds, true; isWest {
-		m.offset = -m.offset
-	}
-
-	return digits > 0 && hours < 24 && minutes < 60 && seconds < 60
+func momentOfParts(p timetext.Parts, ok bool) (Moment, bool) {
+	return Moment{p.Year, p.Month, p.Day, p.Hour, p.Minute, p.Second, p.Nanosecond, p.Offset, p.HasOffset, p.IsFiner}, ok
 }
 
 func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
@@ -285,6 +139,10 @@ func (c *Converter) fitMoment(v Value, to *message.Column) (Value, error) {
 	at, ok := parseMoment(text, v.notation().DateOrder)
 	if !ok {
 		at, ok = parseMoment(text, c.inferDateOrder(v, text))
+	}
+
+	if !ok && c.ReadsAllTimes {
+		at, ok = momentOfParts(timetext.ScanAny(text))
 	}
 
 	if !ok {

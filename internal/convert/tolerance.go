@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -176,8 +177,7 @@ func (c *Converter) inferDateOrder(v Value, text []byte) string {
 		return ""
 	}
 
-	s := scanner{text}
-	switch parts, digits, ok := s.dateParts(); {
+	switch parts, digits, ok := timetext.LeadingNumbers(text); {
 	case !ok || digits[0] > 2:
 	case parts[0] <= months && parts[1] > months:
 		return "MDY"

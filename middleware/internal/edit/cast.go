@@ -81,7 +81,9 @@ func (c *castConfig) open(w worker) connectors.Middleware {
 }
 
 // newConverter returns a converter with the range of BSON, which is the widest.
-func newConverter() convert.Converter { return convert.Converter{Target: message.SystemMongoDB} }
+func newConverter() convert.Converter {
+	return convert.Converter{Target: message.SystemMongoDB, ReadsAllTimes: true}
+}
 
 type caster struct {
 	config     *castConfig

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -39,22 +40,11 @@ func (z *Zone) load() (err error) {
 
 // resolve returns when the zone's clocks show the time of clock.
 func (z *Zone) resolve(clock time.Time) (time.Time, error) {
-	withOffsetAt := func(distance time.Duration) (t time.Time, exists bool) {
-		_, assumed := clock.Add(distance).In(z.location).Zone()
-		t = clock.Add(-time.Duration(assumed) * time.Second).In(z.location)
-		_, actual := t.Zone()
-
-		return t, actual == assumed
-	}
-
-	before, existsBefore := withOffsetAt(-24 * time.Hour)
-	after, existsAfter := withOffsetAt(24 * time.Hour)
+	before, after, exists := timetext.Resolve(clock, z.location)
 	switch {
-	case before.Equal(after), existsBefore && !existsAfter:
+	case before.Equal(after):
 		return before, nil
-	case existsAfter && !existsBefore:
-		return after, nil
-	case z.OnClockChange == onFail && existsBefore:
+	case z.OnClockChange == onFail && exists:
 		return clock, fmt.Errorf("is a time that the clocks of %s show twice (set on_clock_change)", z.Timezone)
 	case z.OnClockChange == onFail:
 		return clock, fmt.Errorf("is a time that the clocks of %s skip (set on_clock_change)", z.Timezone)

@@ -11,56 +11,26 @@ import (
 	"time"
 
 	"github.com/ncruces/go-strftime"
+
+	"github.com/mqbridge/mqb/internal/timetext"
 )
 
 var errNoDate = errors.New("needs a date such as 2024-02-29 or 2024-02-29T10:00:00Z")
 
-// dateLayouts are the forms of a date, the most common first. Seconds may have a fraction.
-var dateLayouts = []string{
-	"2006-01-02T15:04:05", "2006-1-2", "2006-1-2 15:4:5", "2006-1-2 15:4", "2006-01-02T15:04",
-	"2006/01/02", "2006/01/02 15:04:05", "2006/01/02 15:04", "20060102", "20060102T150405", "20060102T1504", "2006-01", "2006",
-}
-
-// offsetLayouts are the forms of an offset from UTC, by their length.
-var offsetLayouts = map[int]string{1: "Z07", 3: "Z07", 5: "Z0700", 6: "Z07:00"}
-
-// parseDate parses a date. zone applies if the text has no offset.
+// parseDate also reads a day of eight digits, a month and a year. zone applies if the text has no offset.
 func parseDate(text string, zone *time.Location) (time.Time, error) {
-	text, offset := strings.ToUpper(text), ""
-	if clock, sign := strings.IndexAny(text, "T "), strings.LastIndexAny(text, "Z+-"); clock >= 0 && sign > clock {
-		offset = offsetLayouts[len(text)-sign]
+	if t, ok := timetext.Parse(text, zone); ok {
+		return t, nil
 	}
 
-	for _, layout := range dateLayouts {
-		t, err := time.Parse(layout+offset, text)
-		switch {
-		case err != nil:
-		case offset == "":
-			return resolveLocal(t, zone), nil
-		default:
-			return t.In(zone), nil
+	for _, layout := range []string{"20060102", "2006-01", "2006"} {
+		if day, err := time.Parse(layout, text); err == nil {
+			t, _, _ := timetext.Resolve(day, zone)
+			return t, nil
 		}
 	}
 
 	return time.Time{}, errNoDate
-}
-
-// resolveLocal returns when the clocks of a zone show the time of clock. If they show it twice or
-// skip it, the offset from before their change applies. time.Date leaves that choice open.
-func resolveLocal(clock time.Time, zone *time.Location) time.Time {
-	withOffsetAt := func(distance time.Duration) (t time.Time, exists bool) {
-		_, assumed := clock.Add(distance).In(zone).Zone()
-		t = clock.Add(-time.Duration(assumed) * time.Second).In(zone)
-		_, actual := t.Zone()
-		return t, actual == assumed
-	}
-
-	before, existsBefore := withOffsetAt(-24 * time.Hour)
-	if after, existsAfter := withOffsetAt(24 * time.Hour); existsAfter && !existsBefore {
-		return after
-	}
-
-	return before
 }
 
 // loadedZones saves reading a file for each message.

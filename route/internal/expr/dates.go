@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/shopspring/decimal"
+
+	"github.com/mqbridge/mqb/internal/timetext"
 )
 
 // moment is the result of d("2024-02-29"). A date that cannot be parsed gives an
@@ -35,7 +37,7 @@ func quarterOf(t time.Time) int { return (int(t.Month())-1)/3 + 1 }
 // maxSeconds is about 262,000 years.
 const maxSeconds = 262_000 * 31_557_600
 
-// dateArgument reads a text, or seconds since 1970. As in mq-bridge, it knows fewer forms than d().
+// dateArgument reads a text, or seconds since 1970.
 func dateArgument(v any) (time.Time, error) {
 	switch v := v.(type) {
 	case string:
@@ -43,10 +45,8 @@ func dateArgument(v any) (time.Time, error) {
 			return time.Now().UTC(), nil
 		}
 
-		for _, layout := range []string{time.RFC3339, "2006-1-2", "2006-1-2 15:4:5", "2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05"} {
-			if t, err := time.Parse(layout, v); err == nil {
-				return t.UTC(), nil
-			}
+		if t, ok := timetext.Parse(v, time.UTC); ok {
+			return t, nil
 		}
 
 		return time.Time{}, errNoDate

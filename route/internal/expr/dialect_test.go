@@ -42,7 +42,10 @@ var otherwise = map[string]string{
 	"string(-0)":    "0 has no sign",
 	`meta.mq_bridge.original_format == "raw"`: "names of metadata may hold dots here",
 
+	"$.n": "$. begins a path here too",
+
 	// mq-bridge refuses these.
+	`date("2024-01-01T10:00")`: "all functions read the same times", `date("2024-01-01 10:00")`: "all functions read the same times",
 	`s < "B"`: "texts have an order", "s < s": "texts have an order", "s >= s": "texts have an order", `s > "A"`: "texts have an order",
 	"t > -1": "t holds a number", "t + 1 > 3": "t holds a number", "t > n": "t holds a number", "t % 2 == 0": "t holds a number",
 }
