@@ -73,7 +73,7 @@ type AggregateConfig struct {
 	Store       string           `yaml:"store" names:"url" doc:"Where the states are kept: postgres://…/database[/table], mysql://…, mongodb://…, sqlite:///file.db or sled:///directory."`
 	Consistency string           `yaml:"consistency" default:"shared" enum:"shared|single_writer" doc:"single_writer allows states in memory, without a store. With a store, any number of nodes can change it."`
 	MaxKeys     int              `yaml:"max_keys" default:"1000000" min:"0" doc:"Maximum number of states in memory. The oldest are forgotten first. 0 means no limit."`
-	Time        string           `yaml:"time" doc:"The field with the time of a message, in seconds, in milliseconds or as in 2026-01-31T12:00:00Z. The default is the clock of the node."`
+	Time        string           `yaml:"time" doc:"The field with the time of a message, in seconds, in milliseconds or [as text](../routes.md#times). The default is the clock of the node."`
 	OnError     string           `yaml:"on_error" default:"drop" enum:"drop|fail|skip" doc:"If a message can't be counted. drop: skip the message, or send it to the dlq. fail: the route's on_error applies. skip: keep the message without the result."`
 	ReadOnly    bool             `yaml:"read_only" default:"false" doc:"Use the states of the store without changing them."`
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/state"
@@ -55,6 +56,11 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 	results, err := s.results.Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("aggregate: %w", err)
+	}
+
+	for _, entry := range s.config.entries {
+		entry.expression.WarnTo(claim.Log)
+		entry.output.WarnTo(claim.Log)
 	}
 
 	m := &aggregate{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()),
@@ -390,13 +396,18 @@ func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err
 		return number, true, nil
 	}
 
-	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999", time.DateOnly} {
-		if t, err := time.Parse(layout, value.Str); ok && err == nil {
-			return float64(t.UnixNano()) / 1e6, true, nil
-		}
+	if value.IsObject() {
+		value = value.Get("$date") // of MongoDB
 	}
 
-	return 0, true, fmt.Errorf("%s is not a time", m.config.Time)
+	switch t, ok := timetext.Parse(value.Str, time.UTC); {
+	case !ok:
+		return 0, true, fmt.Errorf("%s is not a time", m.config.Time)
+	case time.Unix(0, t.UnixNano()).Equal(t):
+		return float64(t.UnixNano()) / 1e6, true, nil
+	default: // too far from 1970 for nanoseconds
+		return float64(t.UnixMilli()), true, nil
+	}
 }
 
 // foldExpression evaluates an expression over the payload, with the state as one more field.

@@ -37,7 +37,7 @@ type FilterConfig struct {
 // Summary implements route.Summarizer.
 func (*FilterConfig) Summary() string {
 	return "Keeps the messages for which an expression is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
-		"If you compare a field with a number, strings such as `\"150\"` count as numbers. To compare them with a list or a negative number, use `number()`, as in `number(id) in [1, 2]`. " +
+		"If you compare a field with a number, strings such as `\"150\"` count as numbers. To compare them with a list or a negative number, use `number()`, as in `number(id) in [1, 2]`; otherwise they never match, and mqb warns. " +
 		"A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +
 		"The payload must be a JSON object, unless the expression reads only metadata, the key or the time. A [tombstone](../routes.md#tombstones) passes unless these rule it out. If the output applies changes by key, a row that stops matching is deleted there, unless the route has `filter_mode: select`.\n\n" + expressionHelp
 }
@@ -93,6 +93,7 @@ type filterStage struct {
 
 func (s filterStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
 	c := s.config
+	c.filter.WarnTo(claim.Log)
 	selector := changes.NewSelector(s.path, c.filter.Outcomes, c.SelectsBy(), s.site.Env.Scope, claim.Log).Within(claim)
 
 	return &filter{

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
+	"github.com/mqbridge/mqb/route"
 )
 
 // payloadPath is where a middleware puts its result: the names of nested objects in the
@@ -17,16 +19,22 @@ type payloadPath []string
 
 // parsePayloadPath reads customer.tier, or $ for the whole payload.
 func parsePayloadPath(text string) (payloadPath, error) {
-	if text == "$" {
-		return nil, nil
-	}
-
-	path := payloadPath(strings.Split(strings.TrimPrefix(text, "$."), "."))
-	if slices.Contains(path, "") {
+	path, err := fieldpath.Dots(text)
+	if err != nil {
 		return nil, errors.New(`must be the path of a field, such as customer or features.user, or "$" for the whole payload`)
 	}
 
-	return path, nil
+	return path.Names(), nil
+}
+
+// Remarks implements route.Remarker.
+func (c *LookupConfig) Remarks(route.Side) []string {
+	return fieldpath.Remarks(fieldpath.Dots, lists.Map(c.entries, func(e *LookupEntry) string { return e.Into })...)
+}
+
+// Remarks implements route.Remarker.
+func (c *AggregateConfig) Remarks(route.Side) []string {
+	return fieldpath.Remarks(fieldpath.Dots, lists.Map(c.entries, func(e *AggregateEntry) string { return e.Into })...)
 }
 
 func (p payloadPath) String() string { return strings.Join(p, ".") }

@@ -48,7 +48,8 @@ func (c *columnTracer) tableAfter(table *message.Table) tracedTable {
 
 	var fields []message.Field
 	for _, field := range c.lineage.Copies {
-		if from := table.Index(field.From); from >= 0 {
+		// Of two readings of a path, the first that the table has counts.
+		if from := table.Index(field.From); from >= 0 && (fields == nil || fields[len(fields)-1].Name != field.Name) {
 			fields = append(fields, message.Field{Name: field.Name, From: from})
 		}
 	}
@@ -101,9 +102,16 @@ func (m *mapping) lineage() (lineage route.Lineage) {
 	for i := range m.root.members {
 		member := &m.root.members[i]
 		isExtended := slices.ContainsFunc(m.additions, func(x addition) bool { return len(x.path) > 0 && x.path[0] == member.name })
-		if member.value.bare && member.value.field >= 0 && !isExtended {
-			lineage.Copies = append(lineage.Copies, route.FieldCopy{Name: member.name, From: member.value.template.Tokens()[0].FirstMember()})
-		} else {
+		if member.value.field >= 0 && member.value.bare && !isExtended {
+			token := &member.value.template.Tokens()[0]
+			name, _ := token.Member()
+			lineage.Copies = append(lineage.Copies, route.FieldCopy{Name: member.name, From: name})
+			if member.value.isCopy && token.FirstMember() != name {
+				lineage.Copies = append(lineage.Copies, route.FieldCopy{Name: member.name, From: token.FirstMember()})
+			}
+		}
+
+		if !member.value.isCopy || isExtended {
 			member.value.addReads(&lineage)
 		}
 	}
@@ -123,7 +131,7 @@ func (n *mapNode) addReads(lineage *route.Lineage) {
 			case token.Namespace == "payload" && token.Selector == "", token.Namespace == "message" && (token.Selector == "payload" || token.Selector == "after"):
 				lineage.ReadsAll = true
 			case token.Namespace == "payload":
-				lineage.Reads = append(lineage.Reads, token.FirstMember())
+				lineage.Reads = append(lineage.Reads, token.Members()...)
 			}
 		}
 	}

@@ -71,18 +71,20 @@ func newMappingState(m *mapping) *mappingState {
 
 // mapNode is one value of a mapping. Exactly one of its forms is set.
 type mapNode struct {
-	constant []byte // JSON
-	template *route.Template
-	bare     bool        // the template is one field of the payload, which keeps its type
-	field    int         // if bare: its number if it is a member of the payload itself, else -1
-	fallback []byte      // if bare: the default, JSON
-	required string      // if bare: the path, if the field must be there
-	plain    *plainPath  // if bare: nil unless the path looks like a text
-	members  []mapMember // an object, if object
-	object   bool
-	implied  bool      // the object comes from names with dots, and is omitted if empty
-	items    []mapNode // a list, if list
-	list     bool
+	constant    []byte // JSON
+	template    *route.Template
+	bare        bool        // the template is one field of the payload, which keeps its type
+	field       int         // if bare: its number if it is a member of the payload itself, else -1
+	isCopy      bool        // if bare: the field is a member of the payload itself, in the likeliest reading of its path
+	hasReadings bool        // if bare: the path has several
+	fallback    []byte      // if bare: the default, JSON
+	required    string      // if bare: the path, if the field must be there
+	plain       *plainPath  // if bare: nil unless the path looks like a text
+	members     []mapMember // an object, if object
+	object      bool
+	implied     bool      // the object comes from names with dots, and is omitted if empty
+	items       []mapNode // a list, if list
+	list        bool
 }
 
 type mapMember struct {
@@ -185,7 +187,7 @@ func (m *mapping) compileValue(v any, path string) (n mapNode, err error) {
 					m.fields[name] = at
 				}
 
-				n.field = at
+				n.field, n.isCopy, n.hasReadings = at, t.Tokens()[0].IsTopLevel(), len(t.Tokens()[0].Members()) > 1
 			}
 
 			m.compact = m.compact || n.bare && n.field < 0
@@ -403,7 +405,7 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 
 			dst = append(dst, x.key...)
 			valueAt := len(dst)
-			if dst, ok = m.appendNode(dst, &x.value); !ok && m.clearsMissing && n == &m.root && !(x.value.bare && x.value.field >= 0) {
+			if dst, ok = m.appendNode(dst, &x.value); !ok && m.clearsMissing && n == &m.root && !x.value.isCopy {
 				dst = append(dst[:valueAt], "null"...)
 				m.cleared = append(append(append(m.cleared, ','), x.key...), "null"...)
 			} else if !ok {
@@ -432,7 +434,7 @@ func (m *mappingState) appendNode(dst []byte, n *mapNode) (_ []byte, ok bool) {
 		return append(dst, n.constant...), true
 	case n.bare:
 		mark := len(dst)
-		if n.field >= 0 && m.hasMembers {
+		if n.field >= 0 && m.hasMembers && (!n.hasReadings || m.found[n.field].End > 0) {
 			at := m.found[n.field]
 			if value := m.src[at.Start:at.End]; m.compact {
 				dst = jsontext.AppendCompact(dst, value)

@@ -50,6 +50,7 @@ type transformStage struct {
 }
 
 func (s transformStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	s.config.expression.WarnTo(claim.Log)
 	t := newTransform(s.config, s.schema, s.stop)
 	t.path, t.inputs = s.path, changes.NewInputCheck(s.path, s.config)
 	if t.mapping != nil {

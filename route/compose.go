@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/fnv"
+	"log/slog"
 	"maps"
 	"reflect"
 	"slices"
@@ -407,6 +408,13 @@ func (c *SwitchConfig) Choose(batch *message.Batch, i int) (int, error) {
 	}
 
 	return c.branchOf[len(c.rules)-1], nil
+}
+
+// WarnTo sets the log of the conditions, see Filter.WarnTo.
+func (c *SwitchConfig) WarnTo(log *slog.Logger) {
+	for _, when := range c.When {
+		when.filter.WarnTo(log)
+	}
 }
 
 // RequestConfig configures request, which sends each message to an output that answers,

@@ -31,7 +31,9 @@ type Router struct {
 // NewRouter returns the router of a composed output, or nil if no branch applies changes by key and no case reads payloads.
 func NewRouter(spec *route.Spec, output route.Composed, node *connectors.Scope, log *slog.Logger) *Router {
 	r := &Router{sharing: map[[2]int]bool{}, spare: message.NewBatch()}
-	r.config, _ = output.(*route.SwitchConfig)
+	if r.config, _ = output.(*route.SwitchConfig); r.config != nil {
+		r.config.WarnTo(log)
+	}
 
 	for i, branch := range output.Branches() {
 		if r.paths = append(r.paths, spec.ChangePathAt(output, branch.Endpoint)); r.config != nil {

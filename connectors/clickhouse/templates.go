@@ -32,13 +32,15 @@ func (s *sink) compileColumns() error {
 		compiled := column{name: name, value: value, member: -1}
 		switch namespace, selector, _ := value.Single(); namespace {
 		case "payload":
-			compiled.field, _ = value.Tokens()[0].Member()
+			if token := &value.Tokens()[0]; token.IsTopLevel() {
+				compiled.field = token.FirstMember()
+			}
 		case "metadata":
 			compiled.isLSN = selector == "postgres.lsn" || selector == route.SourcePrefix+"postgres_lsn"
 			s.keepsOperation = s.keepsOperation || strings.HasSuffix(selector, ".operation") || selector == s.config.Operation
 		}
 
-		if compiled.field != "" {
+		if compiled.field != "" && len(value.Tokens()[0].Members()) == 1 {
 			if !slices.Contains(s.memberNames, compiled.field) {
 				s.memberNames = append(s.memberNames, compiled.field)
 			}
@@ -60,8 +62,8 @@ func (e *rowEncoder) routeTemplates() {
 	for _, template := range e.writer.columns {
 		to := templateRoute{source: -1}
 		to.column, _ = e.target.finder.Find(template.name)
-		if e.table != nil && template.field != "" {
-			to.source = e.table.Index(template.field)
+		if _, _, isSingle := template.value.Single(); isSingle && e.table != nil {
+			to.source = template.value.Tokens()[0].ColumnIn(e.table)
 		}
 
 		e.templates = append(e.templates, to)

@@ -86,6 +86,8 @@ func templateKey(text string) (key []string) {
 
 	for _, token := range template.Tokens() {
 		switch {
+		case token.IsTopLevel():
+			key = append(key, token.FirstMember())
 		case token.Namespace == "payload":
 			key = append(key, token.Selector)
 		case token.Namespace == "metadata" && token.Selector == metaDocumentID:

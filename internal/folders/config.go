@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -159,7 +160,7 @@ func parseLevel(text string) (level, error) {
 		parsed.name, parsed.field = cmp.Or(parsed.name, call[1]), strings.TrimSpace(call[2])
 	}
 
-	if parsed.field == "" || strings.ContainsAny(parsed.field, "{}|()/,=") {
+	if parsed.field == "" || strings.ContainsAny(parsed.field, "{}|(),=") || strings.Index(parsed.field, "/") > 0 {
 		return level{}, errors.New("is not a field or a time (write a list such as [day(created_at), country])")
 	}
 
@@ -174,7 +175,12 @@ func parseLevel(text string) (level, error) {
 	}
 
 	parsed.token = template.Tokens()[0]
-	parsed.name = cmp.Or(parsed.name, parsed.field[strings.LastIndexAny(parsed.field, ".:")+1:])
+	last := parsed.field
+	if path := fieldpath.Common(parsed.token.Selector); path != nil {
+		last = path[len(path)-1].Name
+	}
+
+	parsed.name = cmp.Or(parsed.name, last[strings.LastIndexAny(last, ".:")+1:])
 	if !namePattern().MatchString(parsed.name) {
 		return level{}, fmt.Errorf("needs a name of letters, digits, _ and - that begins with a letter (write NAME=%s)", strings.TrimSpace(field))
 	}

@@ -44,7 +44,10 @@ type Namer struct {
 
 // NewNamer returns the Namer of a run. log may be nil.
 func (l *Layout) NewNamer(log *slog.Logger) *Namer {
-	return &Namer{layout: l, log: log, columns: make([]*message.Column, len(l.levels)), hasWarned: make([]bool, len(l.levels))}
+	return &Namer{
+		layout: l, log: log, converter: convert.Converter{ReadsAllTimes: true},
+		columns: make([]*message.Column, len(l.levels)), hasWarned: make([]bool, len(l.levels)),
+	}
 }
 
 // Folder returns the path for message i, which ends with a slash. It is valid until the next call. An
@@ -72,8 +75,8 @@ func (n *Namer) findColumns(table *message.Table) {
 
 	for k := range n.columns {
 		n.columns[k] = table.Rest
-		if name, ok := n.layout.levels[k].token.Member(); ok && table.Index(name) >= 0 {
-			n.columns[k] = &table.Columns[table.Index(name)]
+		if at := n.layout.levels[k].token.ColumnIn(table); at >= 0 {
+			n.columns[k] = &table.Columns[at]
 		}
 	}
 }

@@ -91,7 +91,7 @@ func (p *picker) describe(l *layout) {
 
 func (p *picker) nameAfter(name string) (string, bool) {
 	if p.removesOthers {
-		selected := p.root.byName[name]
+		selected := p.root.member(name)
 		return name, selected != nil && selected.rule != noRule
 	}
 

@@ -23,6 +23,8 @@ type column struct {
 	change change
 	// needsField is the field of the step without which the column doesn't exist, or noRule.
 	needsField int
+	// isIn is set if only a payload tells whether it has the column, since a path has two readings.
+	isIn func(payload []byte) bool
 	// isUntraced means that the value before an update can't be told.
 	isUntraced bool
 }
@@ -195,6 +197,14 @@ type columnWalker struct {
 }
 
 func (w columnWalker) walk(columns []column, parents ...*selection) (left []column) {
+	for _, parent := range parents {
+		for _, other := range parent.fallbacks {
+			if !slices.ContainsFunc(columns, func(c column) bool { return other.unless.touches(c.Name) }) {
+				parents = append(slices.Clip(parents), other.then)
+			}
+		}
+	}
+
 	for _, c := range columns {
 		if w.edit(&c, appendMember(nil, parents, c.Name)) {
 			left = append(left, c)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -85,7 +86,7 @@ func (c *setMetadataConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool)
 }
 
 func (c *setMetadataConfig) open(w worker) connectors.Middleware {
-	values := evaluator{identity: w.identity}
+	values := newEvaluator(w, c.sources...)
 	texts, isSet := make([][]byte, len(c.sources)), make([]bool, len(c.sources))
 
 	return &eachMessage{w, func(b *message.Batch, i int) error {
@@ -183,12 +184,8 @@ func (c *setKeyConfig) Validate() (err error) {
 	case strings.Contains(c.From, "${"):
 		c.source, err = compileTemplate(c.From)
 	default:
-		var names []string
-		for _, next := range parsePath(c.From) {
-			names = append(names, strings.NewReplacer(`\`, `\\`, `.`, `\.`).Replace(next.name))
-		}
-
-		c.source, err = compileTemplate("${payload:" + strings.Join(names, ".") + "}")
+		from, _ := fieldpath.Edit(c.From)
+		c.source, err = compileTemplate("${payload:" + from.String() + "}")
 	}
 
 	return err
@@ -206,7 +203,7 @@ func (c *setKeyConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
 }
 
 func (c *setKeyConfig) open(w worker) connectors.Middleware {
-	values := evaluator{identity: w.identity}
+	values := newEvaluator(w, c.source)
 
 	return &eachMessage{w, func(b *message.Batch, i int) error {
 		key, ok, err := values.asText(&c.source, b, i)

@@ -46,7 +46,7 @@ func neededKeys(mapping route.Ordered) []route.NeededField {
 func neededPaths(fields []string, ifOptional string) []route.NeededField {
 	return lists.Map(fields, func(field string) route.NeededField {
 		root, lastName := selectFields([]string{field}), []byte(nil)
-		if last := parsePath(field).last(); last.index < 0 {
+		if last := parsePath(field).last(); last.index < 0 && root.fallbacks == nil {
 			lastName = []byte(last.name)
 		}
 
@@ -54,7 +54,9 @@ func neededPaths(fields []string, ifOptional string) []route.NeededField {
 			payload := b.Payload(i)
 			mayHaveIt := bytes.Contains(payload, lastName) || bytes.IndexByte(payload, '\\') >= 0
 
-			return mayHaveIt && root.occursIn(bytes.TrimSpace(payload), 0)
+			occurs := func(s *selection) bool { return s.occursIn(bytes.TrimSpace(payload), 0) }
+
+			return mayHaveIt && (occurs(root) || root.fallbacks != nil && occurs(root.fallbacks[0].then))
 		}}
 	})
 }

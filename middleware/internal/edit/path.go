@@ -1,13 +1,13 @@
 package edit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
@@ -31,38 +31,31 @@ func named(name string) segment {
 	return s
 }
 
-var (
-	// segmentPattern matches .name, [0], [*], [] or ["name"].
-	segmentPattern = regexp.MustCompile(`(?s)^(?:\.((?:\\.|[^\\.\[])+)|\[(\d*|\*)\]|\["([^"]*)"\])`)
-	escapePattern  = regexp.MustCompile(`(?s)\\(.)`)
-)
+// parsePath returns the first reading of a path such as items.0.sku.
+func parsePath(text string) path {
+	read, _ := fieldpath.Edit(text)
+	return pathOf(read)
+}
 
-// parsePath reads a path such as items.0.sku. Other texts, such as "Price [EUR]" and "No. of items",
-// are one name.
-func parsePath(text string) (parsed path) {
-	rest := text
-	switch {
-	case strings.HasPrefix(text, "$."), strings.HasPrefix(text, "$["):
-		rest = text[1:]
-	case !strings.HasPrefix(text, "["):
-		rest = "." + text
+// otherPath returns the reading of a text such as /items/0/sku for records that lack the first one, or nil.
+func otherPath(text string) path {
+	if other := pathOf(fieldpath.Common(text)); !slices.Equal(other, parsePath(text)) {
+		return other
 	}
 
-	for rest != "" {
-		match := segmentPattern.FindStringSubmatch(rest)
-		switch {
-		case match == nil, strings.HasPrefix(rest, ". "):
-			return path{named(text)}
-		case match[0] == ".*", match[0] == "[*]", match[0] == "[]":
-			parsed = append(parsed, segment{isAny: true, index: -1})
-		default:
-			parsed = append(parsed, named(escapePattern.ReplaceAllString(match[1], "$1")+match[2]+match[3]))
+	return nil
+}
+
+func pathOf(read fieldpath.Path) (p path) {
+	for _, step := range read {
+		if step.IsAny {
+			p = append(p, segment{isAny: true, index: -1})
+		} else {
+			p = append(p, named(step.Name))
 		}
-
-		rest = rest[len(match[0]):]
 	}
 
-	return parsed
+	return p
 }
 
 func (p path) last() segment { return p[len(p)-1] }
@@ -98,7 +91,12 @@ type selection struct {
 	any     *selection
 	// inList has the names that aren't numbers. In a list, they apply to each element.
 	inList *selection
+	// fallbacks are those of a root.
+	fallbacks []fallback
 }
+
+// fallback has a path for the records in which the selection unless finds nothing.
+type fallback struct{ unless, then *selection }
 
 const noRule = -1
 
@@ -116,9 +114,33 @@ func selectFields(fields []string) *selection {
 
 	for rule, field := range fields {
 		root.add(path{named(field)}, rule)
+		if other := otherPath(field); other != nil {
+			root.addFallback(field, other, rule)
+		}
 	}
 
 	return root
+}
+
+// addFallback adds a path that applies if a record lacks the first reading of field.
+func (s *selection) addFallback(field string, p path, rule int) {
+	added := fallback{unless: newSelection(), then: newSelection()}
+	added.unless.add(parsePath(field), rule)
+	added.unless.add(path{named(field)}, rule)
+	added.then.add(p, rule)
+	s.fallbacks = append(s.fallbacks, added)
+}
+
+// appendRoots appends a root, and its fallbacks that apply to a payload.
+func (s *selection) appendRoots(dst []*selection, payload []byte) []*selection {
+	dst = append(dst, s)
+	for _, other := range s.fallbacks {
+		if !other.unless.occursIn(payload, 0) {
+			dst = append(dst, other.then)
+		}
+	}
+
+	return dst
 }
 
 // add adds a path, unless it already has a rule.
@@ -163,7 +185,17 @@ func (s *selection) child(at segment) *selection {
 }
 
 // touches reports whether a path begins with a top-level field.
-func (s *selection) touches(name string) bool { return s.any != nil || s.byName[name] != nil }
+func (s *selection) touches(name string) bool { return s.any != nil || s.member(name) != nil }
+
+// member returns the selection that a root or one of its fallbacks has for a top-level field, or nil.
+func (s *selection) member(name string) *selection {
+	found := s.byName[name]
+	for _, other := range s.fallbacks {
+		found = cmp.Or(found, other.then.byName[name])
+	}
+
+	return found
+}
 
 // appendMember appends the selections for a member of an object. Names come before wildcards.
 func appendMember(dst, parents []*selection, name string) []*selection {

@@ -3,10 +3,12 @@ package edit
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
@@ -25,6 +27,8 @@ type renaming struct {
 	from   path
 	to     target
 	isMove bool // into another object
+	// isFallback marks the reading for records that lack the first one. The new name may then be in any spelling too.
+	isFallback bool
 }
 
 func (*renameConfig) Summary() string {
@@ -48,27 +52,54 @@ func (c *renameConfig) Validate() error {
 			return &route.ConfigError{Field: entry.Key, Msg: "with *, only the last name may change", Hint: "rename: {items.*.old: items.*.new}"}
 		}
 
-		targets, c.renames = append(targets, text), append(c.renames, renaming{field, from, to, isMove})
+		targets, c.renames = append(targets, text), append(c.renames, renaming{field, from, to, isMove, false})
 		if len(from) > 1 { // see selectFields
 			if !isMove {
 				to.nested = to.flat
 			}
 
-			c.renames = append(c.renames, renaming{field, path{named(entry.Key)}, to, len(to.nested) > 1})
+			c.renames = append(c.renames, renaming{field, path{named(entry.Key)}, to, len(to.nested) > 1, false})
+		}
+
+		if to = newTarget(text); otherPath(text) != nil {
+			to.nested = otherPath(text)
+		}
+
+		if from = otherPath(entry.Key); from != nil {
+			c.renames = append(c.renames, renaming{field, from, to, !slices.Equal(from.parent(), to.nested.parent()), true})
 		}
 	}
 
 	for k, rename := range c.renames {
-		c.root.add(rename.from, k)
+		c.addRule(rename, rename.from, k)
 	}
 
 	for k, rename := range c.renames {
 		if !rename.isMove {
-			c.root.add(rename.to.nested, len(c.renames)+k)
+			c.addRule(rename, rename.to.nested, len(c.renames)+k)
 		}
 	}
 
 	return cmp.Or(checkFields(keysOf(c.Names)), checkFields(targets))
+}
+
+func (c *renameConfig) addRule(rename renaming, p path, rule int) {
+	if rename.isFallback {
+		c.root.addFallback(c.Names[rename.field].Key, p, rule)
+	} else {
+		c.root.add(p, rule)
+	}
+}
+
+// Remarks implements route.Remarker.
+func (c *renameConfig) Remarks(route.Side) (remarks []string) {
+	for _, entry := range c.Names {
+		if otherPath(entry.Key) == nil {
+			remarks = append(remarks, fieldpath.Remarks(fieldpath.Edit, fmt.Sprint(entry.Value))...)
+		}
+	}
+
+	return remarks
 }
 
 // TraceKey implements route.KeyTracer.
@@ -89,16 +120,17 @@ func (t *target) mayChange(part route.KeyPart) bool {
 }
 
 func (c *renameConfig) open(w worker) connectors.Middleware {
-	n := &renamer{renames: c.renames, moved: make([][]byte, len(c.renames)), parents: make([]int64, 2*len(c.renames))}
+	n := &renamer{renames: c.renames, names: keysOf(c.Names), moved: make([][]byte, len(c.renames)), parents: make([]int64, 2*len(c.renames))}
 	n.walker = walker{root: c.root, visitor: n}
 
-	return newEditor(w, n, keysOf(c.Names), onWarn)
+	return newEditor(w, n, n.names, onWarn)
 }
 
 type renamer struct {
 	walker
 	putter  putter
 	renames []renaming
+	names   []string
 	moved   [][]byte // by rename
 	parents []int64  // where each rule has last matched
 }
@@ -145,7 +177,7 @@ func (n *renamer) visit(dst []byte, r *record, m match) ([]byte, outcome, error)
 func (n *renamer) describe(l *layout) {
 	l.columns = columnWalker{visit: n.visitColumn, keepsTypes: true}.walk(l.columns, n.root)
 	for _, rename := range n.renames {
-		if !rename.isMove || l.source.Index(rename.from[0].name) < 0 {
+		if !rename.isMove || l.source.Index(rename.from[0].name) < 0 || rename.isFallback && l.source.Index(n.names[rename.field]) >= 0 {
 			continue
 		}
 
@@ -184,7 +216,7 @@ func (n *renamer) visitColumn(c *column, rule int) outcome {
 }
 
 func (n *renamer) nameAfter(name string) (string, bool) {
-	if s := n.root.byName[name]; s != nil && s.rule != noRule && s.rule < len(n.renames) {
+	if s := n.root.member(name); s != nil && s.rule != noRule && s.rule < len(n.renames) {
 		return n.renames[s.rule].to.nested[0].name, !n.renames[s.rule].isMove
 	}
 

@@ -49,7 +49,7 @@ func newPlan(l layout) *plan {
 	}
 
 	for at := range l.columns {
-		if l.columns[at].isUntraced && l.source.System != "" {
+		if l.columns[at].isUntraced && l.source.System != "" || l.columns[at].isIn != nil {
 			p.optional = append(p.optional, at)
 		}
 	}
@@ -109,11 +109,11 @@ func (e *rowEditor) planFor(source *message.Table) *plan {
 // forRow leaves out the new columns that would mislead an output. A table without the field must not get
 // its column. And in an update with old values, a column without one counts as unchanged, so an output
 // with that key would miss that the row has moved.
-func (e *rowEditor) forRow(p *plan, found []bool, hasOldValues bool) *plan {
+func (e *rowEditor) forRow(p *plan, payload []byte, found []bool, hasOldValues bool) *plan {
 	e.buffer = e.buffer[:0]
 	for _, at := range p.optional {
-		isKept := byte(0)
-		if field := p.columns[at].needsField; !hasOldValues && (field == noRule || found != nil && found[field]) {
+		isKept, c := byte(0), &p.columns[at]
+		if !hasOldValues && (c.needsField == noRule || found != nil && found[c.needsField] && (c.isIn == nil || c.isIn(payload))) {
 			isKept = 1
 		}
 
@@ -149,7 +149,7 @@ func (e *rowEditor) forRow(p *plan, found []bool, hasOldValues bool) *plan {
 // describeEmpty describes a message without fields.
 func (e *rowEditor) describeEmpty(b *message.Batch, i int, p *plan) {
 	if row := b.Row(i); row.Table != nil {
-		b.SetRow(i, message.Row{Table: e.forRow(p, nil, false).table, Op: row.Op})
+		b.SetRow(i, message.Row{Table: e.forRow(p, nil, nil, false).table, Op: row.Op})
 	}
 }
 
@@ -170,7 +170,7 @@ func (e *rowEditor) describe(r *record, result []byte) (hasNewKey bool) {
 func (e *rowEditor) rowAfter(r *record, result []byte) (message.Row, *plan) {
 	row := r.batch.Row(r.index)
 	hasOld := row.HasNotes() && row.Op == message.OpUpdate && (hasOldValues(row) || row.KeyChanged())
-	p := e.forRow(r.plan, r.found, hasOld)
+	p := e.forRow(r.plan, r.payload, r.found, hasOld)
 	if !row.HasNotes() {
 		return message.Row{Table: p.table, Op: row.Op}, p
 	}
@@ -301,7 +301,11 @@ func (e *rowEditor) noteOriginal(document []byte) {
 func isUnchanged(row message.Row, field string) bool {
 	for at := range row.Table.Columns {
 		rest, ok := strings.CutPrefix(strings.TrimPrefix(field, "$."), row.Table.Columns[at].Name)
-		if ok && (rest == "" || rest[0] == '.' || rest[0] == '[') && row.IsUnchanged(at) {
+		if !ok && strings.HasPrefix(field, "/") {
+			rest, ok = strings.CutPrefix(field[1:], row.Table.Columns[at].Name)
+		}
+
+		if ok && (rest == "" || rest[0] == '.' || rest[0] == '[' || rest[0] == '/' && field[0] == '/') && row.IsUnchanged(at) {
 			return true
 		}
 	}

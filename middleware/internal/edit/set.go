@@ -7,6 +7,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
@@ -33,6 +34,11 @@ func (c *setConfig) Validate() (err error) {
 	}
 
 	return checkFields(keysOf(c.Values))
+}
+
+// Remarks implements route.Remarker.
+func (c *setConfig) Remarks(route.Side) []string {
+	return fieldpath.Remarks(fieldpath.Edit, keysOf(c.Values)...)
 }
 
 func (c *setConfig) capabilities() route.MiddlewareCapabilities {
@@ -69,7 +75,7 @@ func (c *setConfig) ComputesFrom() (fields []string) {
 }
 
 func (c *setConfig) open(w worker) connectors.Middleware {
-	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: evaluator{identity: w.identity}, inputs: changes.NewInputCheck(w.stage.path, c)}
+	s := &setter{setConfig: c, putter: putter{overwrites: true}, evaluator: newEvaluator(w, c.sources...), inputs: changes.NewInputCheck(w.stage.path, c)}
 	needs := lists.Map(c.Values, func(entry route.OrderedEntry) string { return "for the template of " + entry.Key })
 
 	return changes.TrackKeys(newEditor(w, s, needs, onWarn), c, w.stage.path)
@@ -136,6 +142,10 @@ func (s *setter) describe(l *layout) {
 func (s *source) describe(l *layout) *column {
 	switch {
 	case s.copies != nil:
+		if at := s.template.Tokens()[0].ColumnIn(l.source); at >= 0 {
+			return l.sourceColumn(path{named(l.source.Columns[at].Name)})
+		}
+
 		return l.sourceColumn(s.copies)
 	case s.expression != nil || l.source.System == "" || l.source.Rest != nil:
 		return nil

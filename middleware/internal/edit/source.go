@@ -59,7 +59,9 @@ func compileTemplate(text string) (source, error) {
 
 	s := source{template: template, reads: route.KeyPartsOf(template.Tokens()), varies: template.Varies()}
 	if namespace, selector, ok := template.Single(); ok && namespace == "payload" {
-		s.copies = parsePath(selector)
+		if s.copies = otherPath(selector); s.copies == nil {
+			s.copies = parsePath(selector)
+		}
 	}
 
 	if len(template.Tokens()) == 0 {
@@ -158,6 +160,14 @@ var (
 	errNotJSON = errors.New("the payload is not JSON")
 	errNotUTF8 = errors.New("the value is not UTF-8 text (add | base64 to its token)")
 )
+
+func newEvaluator(w worker, sources ...source) evaluator {
+	for _, s := range sources {
+		s.expression.WarnTo(w.log)
+	}
+
+	return evaluator{identity: w.identity}
+}
 
 // asJSON needs a valid payload. It returns nil if a template lacks a value.
 func (e *evaluator) asJSON(s *source, b *message.Batch, i int) (value []byte, err error) {

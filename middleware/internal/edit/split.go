@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
@@ -55,8 +56,16 @@ func (*splitConfig) capabilities() route.MiddlewareCapabilities {
 
 // TraceKey implements route.KeyTracer.
 func (c *splitConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
-	return []route.KeyPart{part, {Namespace: "payload", Name: parsePath(c.Field)[0].name}}, true
+	list := otherPath(c.Field)
+	if list == nil {
+		list = parsePath(c.Field)
+	}
+
+	return []route.KeyPart{part, {Namespace: "payload", Name: list[0].name}}, true
 }
+
+// Remarks implements route.Remarker.
+func (c *splitConfig) Remarks(route.Side) []string { return fieldpath.Remarks(fieldpath.Edit, c.Index) }
 
 func (c *splitConfig) open(w worker) connectors.Middleware {
 	s := &splitter{worker: w, config: c, list: newListCutter(c), out: message.NewBatch()}

@@ -43,6 +43,8 @@ func (c *setTombstoneConfig) capabilities() route.MiddlewareCapabilities {
 var errKeylessTombstone = errors.New("a tombstone needs a key (put set_key first)")
 
 func (c *setTombstoneConfig) open(w worker) connectors.Middleware {
+	c.condition.WarnTo(w.log)
+
 	return &eachMessage{w, func(b *message.Batch, i int) error {
 		if b.IsTombstone(i) {
 			return nil

@@ -70,15 +70,39 @@ func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, er
 }
 
 func (e *valueEditor) describe(l *layout) {
+	var added []column
 	for rule, field := range e.fields {
-		if at := parsePath(field); len(at) == 1 && !at.hasAny() && l.index(at[0].name) < 0 && !e.staysUntyped {
-			added := newColumn(message.Column{Name: at[0].name})
-			added.needsField = rule
-			l.columns = append(l.columns, *added)
+		if !e.staysUntyped {
+			added = append(added, e.addedColumns(l, rule, field)...)
 		}
 	}
 
-	l.columns = columnWalker{visit: e.visitColumn}.walk(l.columns, e.root)
+	l.columns = append(columnWalker{visit: e.visitColumn}.walk(l.columns, e.root), added...)
+}
+
+// addedColumns returns the columns for a top-level field that the table lacks.
+func (e *valueEditor) addedColumns(l *layout, rule int, field string) (added []column) {
+	first, other := parsePath(field), otherPath(field)
+	if l.index(first[0].name) >= 0 {
+		return nil
+	}
+
+	for k, at := range []path{first, other} {
+		if len(at) != 1 || at.hasAny() || l.index(at[0].name) >= 0 {
+			continue
+		}
+
+		c := newColumn(message.Column{Name: at[0].name})
+		e.visitColumn(c, rule)
+		if c.needsField = rule; other != nil {
+			firstReading := selectFields([]string{field})
+			c.isIn = func(payload []byte) bool { return firstReading.occursIn(payload, 0) == (k == 0) }
+		}
+
+		added = append(added, *c)
+	}
+
+	return added
 }
 
 func (e *valueEditor) visitColumn(c *column, rule int) outcome {

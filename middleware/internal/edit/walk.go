@@ -63,7 +63,7 @@ var errTooDeep = fmt.Errorf("a path passes more than %d nested lists and objects
 
 // apply appends the edited payload, which must be a valid object or list.
 func (w *walker) apply(dst []byte, r *record) ([]byte, error) {
-	w.stack = append(w.stack[:0], w.root)
+	w.stack = w.root.appendRoots(w.stack[:0], r.payload)
 	return w.walk(dst, r, level{text: r.payload, selections: w.stack})
 }
 

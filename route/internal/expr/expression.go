@@ -27,6 +27,7 @@ type Expression struct {
 	origins origins
 	reads   Origin
 	source  string
+	warning *mixWarning
 }
 
 // emitFunc appends the JSON text of a value.
@@ -50,7 +51,7 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 	}
 
 	lineage, origins, reads := lineageOf(root), originsOf(root), originOf(root) // before the compiler rewrites the tree
-	c := expressionCompiler{source: parser.source}
+	c := expressionCompiler{source: parser.source, warning: new(mixWarning)}
 	emit := c.compileEmit(root)
 	if c.err != nil {
 		return nil, c.err
@@ -58,7 +59,7 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 
 	return &Expression{
 		emit: emit, payload: c.usesPayload(), keyText: slices.ContainsFunc(c.fields, programField.isPlainKey), varies: varies(root),
-		lineage: lineage, origins: origins, reads: reads, source: parser.source,
+		lineage: lineage, origins: origins, reads: reads, source: parser.source, warning: c.warning,
 	}, nil
 }
 

@@ -34,6 +34,7 @@ type Filter struct {
 	payload bool
 	varies  bool
 	fields  []programField
+	warning *mixWarning
 
 	reads    Origin
 	literals comparedLiterals
@@ -53,7 +54,7 @@ func CompileFilter(expression string) (*Filter, error) {
 		return nil, errors.New("expression: is not true or false: add a comparison such as amount > 100")
 	}
 
-	c := expressionCompiler{source: expression, numeric: numericFields{}}
+	c := expressionCompiler{source: expression, numeric: numericFields{}, warning: new(mixWarning)}
 	ast.Walk(&root, c.numeric)
 
 	// The compiler rewrites the tree, so these come first.
@@ -66,7 +67,7 @@ func CompileFilter(expression string) (*Filter, error) {
 	}
 
 	return &Filter{
-		eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields,
+		eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields, warning: c.warning,
 		reads: reads, literals: literals, outcomes: sync.OnceValue(func() outcomesFunc { return compileOutcomes(expression, c.numeric) }),
 		guards: sync.OnceValues(func() (_, _ removal.Guard) { return compileGuards(expression) }),
 	}, nil
@@ -147,6 +148,7 @@ type expressionCompiler struct {
 	source  string
 	numeric numericFields
 	fields  []programField
+	warning *mixWarning
 	err     error
 }
 
@@ -191,7 +193,7 @@ func (c *expressionCompiler) compileValue(n ast.Node) evalFunc {
 }
 
 func (c *expressionCompiler) compileProgram(n ast.Node) *program {
-	p, err := compileProgram(c.source, n, c.numeric)
+	p, err := compileProgram(c.source, n, c.numeric, c.warning)
 	if err != nil {
 		if c.err == nil {
 			c.err = err
@@ -456,7 +458,7 @@ func isField(n ast.Node) bool {
 }
 
 func (c *expressionCompiler) compileComparison(n *ast.BinaryNode, left, right evalFunc) evalFunc {
-	operator, errs := n.Operator, c.wrongKinds(n, "a number")
+	operator, errs, source := n.Operator, c.wrongKinds(n, "a number"), c.sourceText(n)
 	return func(in evalInput) (operand, error) {
 		v, err := left(in)
 		if err != nil {
@@ -470,10 +472,10 @@ func (c *expressionCompiler) compileComparison(n *ast.BinaryNode, left, right ev
 
 		var truth bool
 		switch {
-		case operator == "==":
-			truth = v.equal(w)
-		case operator == "!=":
-			truth = !v.equal(w)
+		case operator == "==", operator == "!=":
+			if truth = v.equal(w) == (operator == "=="); v.kind != w.kind {
+				c.warning.checkOperands(source, v, w)
+			}
 		case v.kind == isText && w.kind == isText:
 			order, ok := orderOfTexts(v.text, w.text)
 			if !ok {
@@ -524,6 +526,7 @@ func (c *expressionCompiler) compileIn(n *ast.BinaryNode) evalFunc {
 	}
 
 	var items []operand
+	var hasNumbers, hasNumericTexts bool
 	for _, item := range list.Nodes {
 		eval := c.compileLeaf(item)
 		if eval == nil || isField(item) {
@@ -536,6 +539,7 @@ func (c *expressionCompiler) compileIn(n *ast.BinaryNode) evalFunc {
 
 		v, _ := eval(evalInput{})
 		items = append(items, v)
+		hasNumbers, hasNumericTexts = hasNumbers || v.kind == isNumber, hasNumericTexts || v.kind != v.asNumber().kind
 	}
 
 	left := c.compileLeaf(n.Left)
@@ -543,13 +547,18 @@ func (c *expressionCompiler) compileIn(n *ast.BinaryNode) evalFunc {
 		return nil
 	}
 
-	errs := c.wrongKinds(n, "a single value before in")
+	errs, source := c.wrongKinds(n, "a single value before in"), c.sourceText(n)
 	return func(in evalInput) (operand, error) {
 		v, err := left(in)
 		if v.kind == isOther {
 			err = errs[isOther]
 		}
 
-		return operand{kind: isBool, truth: slices.ContainsFunc(items, v.equal)}, err
+		isFound := slices.ContainsFunc(items, v.equal)
+		if !isFound && (v.kind == isText && hasNumbers || v.kind == isNumber && hasNumericTexts) {
+			c.warning.checkOperands(source, v, items...)
+		}
+
+		return operand{kind: isBool, truth: isFound}, err
 	}
 }

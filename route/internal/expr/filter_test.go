@@ -86,7 +86,7 @@ func TestFilterRefusesAtLoad(t *testing.T) {
 		"":                        "unexpected end",
 		"a ==":                    "character 5: unexpected end",
 		"a = 1":                   "use == to compare",
-		"l.0 == 1":                "write the name of a field",
+		"l.+ == 1":                "write the name of a field",
 		"uper(a) == 'A'":          `did you mean "upper"?`,
 		"len(a, b) > 1":           "len takes 1 argument, not 2",
 		"some(a)":                 "some takes a list and an expression",

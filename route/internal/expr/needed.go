@@ -41,12 +41,13 @@ func (f programField) needed() []NeededField {
 		return NeededMetadata(f.key)
 	}
 
-	return []NeededField{{Name: f.path.String(), IsIn: func(b *message.Batch, i int) bool {
-		// A field may stay missing forever, and a search for its name is much faster than parsing.
-		payload, last := stringView(b.Payload(i)), &f.path[len(f.path)-1]
-		mayHaveIt := last.inList || strings.Contains(payload, last.nameEnd) || strings.IndexByte(payload, '\\') >= 0
+	return neededPaths(f.path.String(), f.path)
+}
 
-		return mayHaveIt && f.path.find(payload).Exists()
+func neededPaths(name string, paths ...fieldPath) []NeededField {
+	return []NeededField{{Name: name, IsIn: func(b *message.Batch, i int) bool {
+		payload := stringView(b.Payload(i))
+		return slices.ContainsFunc(paths, func(path fieldPath) bool { return path.mayBeIn(payload) && path.find(payload).Exists() })
 	}}}
 }
 
@@ -57,12 +58,11 @@ func (t *Template) NeededFields() (fields []NeededField) {
 	}
 
 	for _, token := range t.Tokens() {
-		field := programField{path: token.path}
 		if token.Namespace == "metadata" {
-			field.key = token.Selector
+			fields = append(fields, NeededMetadata(token.Selector)...)
+		} else if len(token.path) > 0 {
+			fields = append(fields, neededPaths(token.path.String(), token.allPaths()...)...)
 		}
-
-		fields = append(fields, field.needed()...)
 	}
 
 	return fields

@@ -1,93 +1,101 @@
 package expr
 
 import (
-	"errors"
-	"strconv"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // fieldPath leads to a value in a JSON payload. An empty path is the whole payload.
 type fieldPath []pathStep
 
-// pathStep selects a member of an object, an item of a list, or whichever of them it meets.
+// pathStep selects a member of an object, or also an item of a list.
 type pathStep struct {
-	name             string
-	query            string // name for gjson
-	nameEnd          string // name in JSON, with its closing quote
-	inObject, inList bool
+	name    string
+	query   string // name for gjson
+	nameEnd string // name in JSON, with its closing quote
+	inList  bool
+	isIndex bool // it was written as [0]
 }
 
 func memberStep(name string) pathStep {
-	return pathStep{name: name, query: gjson.Escape(name), nameEnd: string(appendEscaped(nil, name)) + `"`, inObject: true}
+	return pathStep{name: name, query: gjson.Escape(name), nameEnd: string(appendEscaped(nil, name)) + `"`}
 }
 
-var errEmptyStep = errors.New("a part of the path is empty")
+// readings are the paths that a text may mean, see package fieldpath. The zero value is the whole payload.
+type readings struct {
+	// path is the first, and otherPaths apply if a payload lacks it.
+	path       fieldPath
+	otherPaths []fieldPath
+	// likeliest stands for all of them before a payload is known. That of $.id is id.
+	likeliest fieldPath
+}
 
-// parseSelector parses the path of a token, such as items.0.qty. A backslash escapes the next
-// character, so a\.b is one name.
-func parseSelector(selector string) (path fieldPath, err error) {
-	var name []byte
-	for i := 0; i <= len(selector); i++ {
-		if i == len(selector) || selector[i] == '.' {
-			if len(name) == 0 {
-				return nil, errEmptyStep
-			}
-
-			step := memberStep(string(name))
-			step.inList = strings.Trim(step.name, "0123456789") == ""
-			path, name = append(path, step), nil
-			continue
-		}
-
-		if selector[i] == '\\' {
-			if i++; i == len(selector) {
-				return nil, errors.New("the path ends in a backslash")
-			}
-		}
-
-		name = append(name, selector[i])
+func compileReadings(text string, syntax fieldpath.Syntax) (readings, error) {
+	read, err := fieldpath.Readings(text, syntax)
+	if err != nil {
+		return readings{}, err
 	}
 
-	return path, nil
-}
+	paths := lists.Map(read, compilePath)
+	r := readings{path: paths[0], otherPaths: paths[1:], likeliest: paths[0]}
 
-// parsePath parses the path of a mapping, such as items[0].qty.
-func parsePath(text string) (path fieldPath, err error) {
-	for part := range strings.SplitSeq(text, ".") {
-		name, places, indexed := strings.Cut(part, "[")
-		if name != "" {
-			path = append(path, memberStep(name))
-		} else if !indexed {
-			return nil, errEmptyStep
-		}
-
-		for indexed {
-			place, rest, closed := strings.Cut(places, "]")
-			if _, err := strconv.ParseUint(place, 10, 31); err != nil || !closed || rest != "" && rest[0] != '[' {
-				return nil, errors.New("write places in a list as [0]")
-			}
-
-			path = append(path, pathStep{name: place, query: place, inList: true})
-			places, indexed = strings.CutPrefix(rest, "[")
-		}
+	isSpelled := strings.HasPrefix(text, "$.") || strings.ContainsAny(text, "/[") || strings.Contains(text, `\.`)
+	if isSpelled && len(paths) > 1 && slices.Equal(read[1], fieldpath.Common(text)) {
+		r.likeliest = paths[1]
 	}
 
-	return path, nil
+	return r, nil
 }
 
-// String returns the path in the syntax of parseSelector.
+func compilePath(read fieldpath.Path) (path fieldPath) {
+	for _, next := range read {
+		step := memberStep(next.Name)
+		step.inList, step.isIndex = next.Name != "" && strings.Trim(next.Name, "0123456789") == "", next.IsIndex
+		path = append(path, step)
+	}
+
+	return path
+}
+
+// String returns the path as a token spells it.
 func (p fieldPath) String() string {
-	escape := strings.NewReplacer(`.`, `\.`, `\`, `\\`)
-	names := make([]string, len(p))
-	for i, step := range p {
-		names[i] = escape.Replace(step.name)
+	return fieldpath.Path(lists.Map(p, func(step pathStep) fieldpath.Step { return fieldpath.Step{Name: step.name} })).String()
+}
+
+// find returns the value of the first reading that a payload has.
+func (r *readings) find(payload string) (value gjson.Result) {
+	// gjson allocates for a name such as $ or /a, which few payloads have.
+	if len(r.otherPaths) == 0 || len(r.path[0].query) == len(r.path[0].name) || r.path[:1].mayBeIn(payload) {
+		value = r.path.find(payload)
 	}
 
-	return strings.Join(names, ".")
+	for i := 0; i < len(r.otherPaths) && !value.Exists(); i++ {
+		if r.otherPaths[i].mayBeIn(payload) {
+			value = r.otherPaths[i].find(payload)
+		}
+	}
+
+	return value
+}
+
+func (r *readings) allPaths() []fieldPath {
+	if len(r.path) == 0 {
+		return nil
+	}
+
+	return append([]fieldPath{r.path}, r.otherPaths...)
+}
+
+// mayBeIn searches for the last name, which is much faster than parsing. A field may stay missing forever.
+func (p fieldPath) mayBeIn(payload string) bool {
+	last := &p[len(p)-1]
+	return last.inList || strings.Contains(payload, last.nameEnd) || hasOptionalEscape(payload)
 }
 
 // find returns the value at the path. If an object has a name twice, the last value counts, as in
@@ -102,7 +110,7 @@ func (p fieldPath) find(payload string) gjson.Result {
 	for i := range p {
 		step := &p[i]
 		isObject := strings.HasPrefix(text, "{")
-		if fits := step.inObject && isObject || step.inList && strings.HasPrefix(text, "["); !fits {
+		if fits := isObject || step.inList && strings.HasPrefix(text, "["); !fits {
 			return gjson.Result{}
 		}
 

@@ -63,7 +63,8 @@ type programCompiler struct {
 	err        error
 }
 
-func compileProgram(source string, root ast.Node, numeric numericFields) (*program, error) {
+func compileProgram(source string, root ast.Node, numeric numericFields, warning *mixWarning) (*program, error) {
+	text := cmp.Or(source[root.Location().From:root.Location().To], source)
 	c := &programCompiler{source: source, numeric: numeric, variables: map[string]string{}}
 	tree := &parser.Tree{Node: c.rewrite(root), Source: file.NewSource(source)}
 	if c.err != nil {
@@ -73,11 +74,11 @@ func compileProgram(source string, root ast.Node, numeric numericFields) (*progr
 	config := conf.New(map[string]any{})
 	config.Builtins, config.Strict = conf.FunctionsTable{}, false
 	for name, f := range functions {
-		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(name, f)}
+		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: warning.watch(text, name, variadic(name, f))}
 	}
 
 	for name, f := range operators {
-		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: variadic(name, f)}
+		config.Functions[name+callee] = &builtin.Function{Name: name + callee, Func: warning.watch(text, name, variadic(name, f))}
 	}
 
 	if _, err := checker.Check(tree, config); err != nil {
@@ -92,7 +93,7 @@ func compileProgram(source string, root ast.Node, numeric numericFields) (*progr
 
 	p := &program{source: source, code: code, fields: c.fields}
 	if c.makesDates {
-		p.dateSource = cmp.Or(source[root.Location().From:root.Location().To], source)
+		p.dateSource = text
 	}
 
 	return p, nil

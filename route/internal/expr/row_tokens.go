@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -28,7 +29,7 @@ func (t *Token) compileRowField() (err error) {
 	if field, ok := strings.CutPrefix(t.Selector, "before."); ok && field == "" {
 		return errEmptyName
 	} else if ok {
-		t.rowField, err = parseSelector(field)
+		t.rowField, err = compileReadings(field, fieldpath.Token)
 	}
 
 	return err

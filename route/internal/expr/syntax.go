@@ -410,6 +410,15 @@ func (p *expressionParser) parseUnary() ast.Node {
 		switch {
 		case p.accept("."):
 			name := p.token
+			if name.kind == numberToken && !isNumber { // in a.0.1, the token is 0.1
+				index := name.text[:len(name.text)-len(strings.TrimLeft(name.text, "0123456789"))]
+				p.at = name.from + len(index)
+				p.next()
+				node = withLocation(p, &ast.MemberNode{Node: node, Property: &ast.ConstantNode{Value: json.Number(index)}}, from)
+
+				continue
+			}
+
 			if name.kind != nameToken {
 				p.unexpected("write the name of a field after the dot, or a[\"name\"]")
 			}
@@ -545,6 +554,10 @@ func (p *expressionParser) parseInterval(opening exprToken, first ast.Node) ast.
 func (p *expressionParser) parseName(token exprToken) ast.Node {
 	if p.is("(") {
 		return p.parseFunction(token)
+	}
+
+	if token.text == "$" && (p.is(".") || p.is("[")) {
+		token.text = "$root"
 	}
 
 	switch token.text {

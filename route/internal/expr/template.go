@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -144,16 +145,12 @@ func endsInString(text string, inside bool) bool {
 // CompilePath compiles a path in the payload, such as $.items[0].qty or customer.name.
 // $ is the whole payload.
 func CompilePath(path string) (*Template, error) {
-	rest := strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(path), "$"), ".")
-	token := Token{Namespace: "payload"}
-	if rest != "" {
-		steps, err := parsePath(rest)
-		if err != nil {
-			return nil, fmt.Errorf("path %s: %w", path, err)
-		}
-
-		token.Selector, token.path = steps.String(), steps
+	read, err := compileReadings(strings.TrimSpace(path), fieldpath.Mapping)
+	if err != nil {
+		return nil, fmt.Errorf("path %s: %w", path, err)
 	}
+
+	token := Token{Namespace: "payload", Selector: read.path.String(), readings: read}
 
 	return &Template{parts: []templatePart{{token: 0}}, tokens: []Token{token}}, nil
 }

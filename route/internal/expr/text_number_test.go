@@ -1,6 +1,8 @@
 package expr_test
 
 import (
+	"log/slog"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -51,5 +53,39 @@ func TestFilterCalculatesWithTextsWithoutAllocating(t *testing.T) {
 	})
 	if allocations > 0 {
 		t.Errorf("%v allocations", allocations)
+	}
+}
+
+func TestAFilterSaysIfItComparesTextWithANumber(t *testing.T) {
+	t.Parallel()
+	const record = `{"code":"10","debt":"-1","n":10,"name":"Ines","codes":["10"],"items":[{"qty":"10"}]}`
+	for expression, want := range map[string]string{
+		"code not in [10]": "true, warned", "code in [10, 20]": "false, warned", "debt != -1": "true, warned", "-1 == debt": "false, warned",
+		"code == n": "false, warned", `n == "10"`: "false, warned", `n in ["10"]`: "false, warned", "code == n + 0": "false, warned",
+		"code in [n]": "false, warned", "10 in codes": "false, warned", "contains(codes, 10)": "false, warned", "meta.count in [6]": "false, warned",
+		`(code ?? "") != 10`: "true, warned", "some(items, #.qty == 10)": "false, warned", "code in [1..20] or none > 1": "false, warned",
+		"code not in [1..20]": "error, warned",
+
+		"code != 10": "false", "debt < -0.5": "true", "number(code) not in [10]": "false", "code > 0 and code in [10]": "true",
+		`code in ["10", 10]`: "true", `code in ["20"]`: "false", "name != -1": "true", `n == "many"`: "false", "n in [1]": "false", "none in [1]": "false",
+	} {
+		filter, err := expr.CompileFilter(expression)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var log strings.Builder
+		filter.WarnTo(slog.New(slog.NewTextHandler(&log, nil)))
+		_, _ = filter.Match(one(record, "count", "6"), 0)
+		matches, err := filter.Match(one(record, "count", "6"), 0)
+
+		got := strconv.FormatBool(matches)
+		if err != nil {
+			got = "error"
+		}
+
+		if got += strings.Repeat(", warned", strings.Count(log.String(), "number()")); got != want {
+			t.Errorf("%s: got %s, want %s: %s", expression, got, want, &log)
+		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -95,9 +96,9 @@ type Token struct {
 	// quoted: the token is inside a string of a JSON body.
 	quoted bool
 
-	path     fieldPath
-	rowField fieldPath // see IsRow
-	constant string    // what an env token was resolved to
+	readings          // of a payload token
+	rowField readings // of ${message:before.price}
+	constant string   // what an env token was resolved to
 	generate generator
 }
 
@@ -150,7 +151,7 @@ func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
 
 	switch ns {
 	case "payload":
-		token.path, err = parseSelector(token.Selector)
+		token.readings, err = compileReadings(token.Selector, fieldpath.Token)
 	case "message":
 		if token.IsRow() {
 			err = token.compileRowField()
@@ -176,9 +177,10 @@ func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
 	return token, nil
 }
 
-// Member returns the name of the top-level field that the token copies unchanged, if it does.
+// Member returns the name of the top-level field that the token copies unchanged, if it does. If a payload
+// lacks it and Members has more names, Value may still find a value.
 func (t *Token) Member() (name string, ok bool) {
-	if len(t.path) != 1 || !t.path[0].inObject || t.Base64 {
+	if len(t.path) != 1 || t.path[0].isIndex || t.Base64 {
 		return "", false
 	}
 
@@ -213,7 +215,7 @@ func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (
 			return v, false // gjson doesn't check it
 		}
 
-		v = t.path.find(stringView(b.Payload(i)))
+		v = t.find(stringView(b.Payload(i)))
 		return v, v.Type != gjson.Null
 	case "metadata":
 		m, ok := b.Meta(i, t.Selector)

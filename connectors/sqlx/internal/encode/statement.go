@@ -45,6 +45,10 @@ type column struct {
 	name  string       // for messages
 	field int          // index in fields, or -1 for other tokens
 	typ   catalog.ColumnType
+	// hasReadings means that the token may find a value if field is missing. source is its column in table, or -1.
+	hasReadings bool
+	table       *message.Table
+	source      int
 }
 
 var (
@@ -88,6 +92,7 @@ func NewStatementEncoder(stmt *syntax.Statement, types []catalog.ColumnType, cop
 			column.name += " for column " + strconv.Quote(to.Name)
 		}
 
+		column.hasReadings = len(column.token.Members()) > 1
 		if name, ok := column.token.Member(); ok {
 			column.field = slices.Index(names, name)
 
@@ -115,7 +120,7 @@ func (e *StatementEncoder) UseLiterals(d dialect.Dialect, around []string) {
 func (e *StatementEncoder) UseBinary() {
 	types := make([]catalog.ColumnType, len(e.columns))
 	for i, column := range e.columns {
-		if column.field < 0 {
+		if column.field < 0 || column.hasReadings {
 			return
 		}
 
@@ -173,7 +178,7 @@ func (e *StatementEncoder) encodeRow(dst []byte, batch *message.Batch, i int) ([
 		switch {
 		case column.token == nil:
 			dst, err = e.appendBytes(dst, payload, &column.typ)
-		case column.field >= 0:
+		case column.field >= 0 && (!column.hasReadings || len(e.fields.raw[column.field]) > 0):
 			dst, err = e.appendField(dst, e.valueOf(column.field, row), &column.typ)
 		default:
 			dst, err = e.appendToken(dst, column, batch, i)
@@ -281,12 +286,27 @@ func (e *StatementEncoder) appendToken(dst []byte, column *column, batch *messag
 		return dst, errNotJSON
 	}
 
-	value := fieldValue{raw: e.object}
-	if table := batch.Row(i).Table; table != nil && table.Rest != nil && table.Rest.Spelling == message.SpellingExtendedJSON {
-		value.from = table.Rest // it holds at any depth
+	return e.appendField(dst, fieldValue{raw: e.object, from: column.sourceIn(batch.Row(i).Table)}, &column.typ)
+}
+
+// sourceIn returns what the input knows about the value of the token, or nil.
+func (c *column) sourceIn(table *message.Table) *message.Column {
+	if table == nil {
+		return nil
 	}
 
-	return e.appendField(dst, value, &column.typ)
+	if table != c.table {
+		c.table, c.source = table, c.token.ColumnIn(table)
+	}
+
+	switch {
+	case c.source >= 0:
+		return &table.Columns[c.source]
+	case c.token.IsTopLevel(), table.Rest != nil && table.Rest.Spelling == message.SpellingExtendedJSON: // that holds at any depth
+		return table.Rest
+	}
+
+	return nil
 }
 
 // appendMetadata appends all metadata of a message as a JSON object.
