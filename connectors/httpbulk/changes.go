@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -36,7 +37,12 @@ func (c *Config) changeKey() (key []string) {
 	}
 
 	for _, path := range append([]string{c.Delete.IDField}, c.target.fields()...) {
-		if field := path[:strings.IndexAny(path+".", ".[")]; !slices.Contains(key, field) {
+		field := path[:strings.IndexAny(path+".", ".[")]
+		if common := fieldpath.Common(path); common != nil && strings.IndexAny(path, "$/[") == 0 {
+			field = common[0].Name
+		}
+
+		if !slices.Contains(key, field) {
 			key = append(key, field)
 		}
 	}

@@ -93,24 +93,24 @@ type Result struct {
 
 // LineResults are JSON pointers into each line.
 type LineResults struct {
-	Success string `yaml:"success" required:"true" doc:"JSON pointer to true or false."`
-	Error   string `yaml:"error" doc:"JSON pointer to the reason."`
+	Success string `yaml:"success" required:"true" doc:"Path of a value that is true or false."`
+	Error   string `yaml:"error" doc:"Path of the reason."`
 }
 
 // ItemResults are JSON pointers.
 type ItemResults struct {
-	Path  string `yaml:"path" names:"nothing" doc:"JSON pointer to the array. The default is the whole answer."`
-	Error string `yaml:"error" required:"true" doc:"JSON pointer to the error within an entry. Entries without it succeeded."`
+	Path  string `yaml:"path" names:"nothing" doc:"Path of the array. The default is the whole answer."`
+	Error string `yaml:"error" required:"true" doc:"Path of the error within an entry. Entries without it succeeded."`
 }
 
 // JobResult describes a job of the service.
 type JobResult struct {
-	ID        string        `yaml:"id" required:"true" doc:"JSON pointer to the id of the job."`
+	ID        string        `yaml:"id" required:"true" doc:"Path of the id of the job."`
 	Poll      string        `yaml:"poll" required:"true" doc:"The path to poll for the job's status. The job's id replaces {id}."`
-	Status    string        `yaml:"status" required:"true" doc:"JSON pointer to the state."`
+	Status    string        `yaml:"status" required:"true" doc:"Path of the state."`
 	Succeeded []string      `yaml:"succeeded" required:"true" doc:"The states that mean success."`
 	Failed    []string      `yaml:"failed" required:"true" doc:"The states that mean failure. Any other state means that the job is still running."`
-	Error     string        `yaml:"error" doc:"JSON pointer to the reason."`
+	Error     string        `yaml:"error" doc:"Path of the reason."`
 	Timeout   time.Duration `yaml:"timeout_ms" default:"300000" min:"1ms" doc:"How long to wait for a job."`
 }
 

@@ -27,10 +27,10 @@ type Query struct {
 	ContentType string `yaml:"content_type" doc:"The default is application/x-ndjson or application/json."`
 	Request     string `yaml:"request" template:"true" required:"true" doc:"A template for each message's query."`
 	Envelope    string `yaml:"envelope" doc:"A template for the body. {requests} is replaced by the array. It needs format: json_array."`
-	Responses   string `yaml:"responses" doc:"JSON pointer to the array with one answer per query. The default is the whole answer."`
-	Value       string `yaml:"value" doc:"JSON pointer to the result within an answer. The default is the whole answer."`
-	Found       string `yaml:"found" doc:"JSON pointer to a field of an answer that is true if something was found."`
-	Error       string `yaml:"error" doc:"JSON pointer to the error within an answer."`
+	Responses   string `yaml:"responses" doc:"Path of the array with one answer per query. The default is the whole answer."`
+	Value       string `yaml:"value" doc:"Path of the result within an answer. The default is the whole answer."`
+	Found       string `yaml:"found" doc:"Path of a field of an answer that is true if something was found."`
+	Error       string `yaml:"error" doc:"Path of the error within an answer."`
 	ParseValue  bool   `yaml:"parse_value" default:"false" doc:"The value is a string: parse it as JSON."`
 	PerMessage  bool   `yaml:"per_message" default:"false" doc:"Send a request for each message. The whole response is that message's answer."`
 	Concurrency int    `yaml:"concurrency" default:"8" min:"1" doc:"With per_message: how many requests to send at once."`

@@ -20,7 +20,7 @@ type Read struct {
 	Path   string `yaml:"path" names:"nothing" required:"true" doc:"Path and query. The cursor replaces {cursor}, and the route's batch_size replaces {limit}. Without {cursor}, link or next_url, there is one page."`
 	Method string `yaml:"method" doc:"The HTTP method. The default is GET, or POST with a body."`
 	Body   string `yaml:"body" doc:"A JSON body. It may have {cursor}, which becomes a JSON value, and {limit}."`
-	Items  string `yaml:"items" doc:"JSON pointer to the array of records. The default is the whole answer."`
+	Items  string `yaml:"items" doc:"Path of the array of records. The default is the whole answer."`
 	Cursor Cursor `yaml:"cursor" doc:"Where the next page begins. By default, {cursor} is an offset: the number of records read."`
 	Stream string `yaml:"stream" enum:"sse|ndjson" doc:"Read one long answer instead of pages: server-sent events, or a record in each line."`
 
@@ -31,10 +31,10 @@ type Read struct {
 
 // Cursor says where the next page begins. At most one of Response, Item, NextURL, Link and Page is set.
 type Cursor struct {
-	Response       string `yaml:"response" doc:"JSON pointer to the next cursor in the answer. null or an empty text ends the list."`
+	Response       string `yaml:"response" doc:"Path of the next cursor in the answer. null or an empty text ends the list."`
 	EndWhenMissing bool   `yaml:"end_when_missing" doc:"With response: an answer without that field ends the list. Otherwise it is an error."`
-	Item           string `yaml:"item" doc:"JSON pointer to a unique field by which the records are sorted. That of the last record is the cursor."`
-	NextURL        string `yaml:"next_url" names:"nothing" doc:"JSON pointer to the URL of the next page. An answer without one ends the list."`
+	Item           string `yaml:"item" doc:"Path of a unique field by which the records are sorted. That of the last record is the cursor."`
+	NextURL        string `yaml:"next_url" names:"nothing" doc:"Path of the URL of the next page. An answer without one ends the list."`
 	Link           bool   `yaml:"link" doc:"The header Link has the URL of the next page. An answer without one ends the list."`
 	Page           bool   `yaml:"page" doc:"The cursor is the number of the page. An empty page ends the list."`
 	Start          any    `yaml:"start" doc:"The first cursor. The default is 0 for an offset, and 1 for page. Otherwise it is null, and the first request leaves out a parameter whose value is {cursor}."`

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -156,29 +155,4 @@ func (w *writer) readJob(job *JobResult, name string, a *answer, isDelete bool) 
 	default:
 		return slices.Contains(job.Succeeded, state), nil
 	}
-}
-
-// at returns the value that a JSON pointer names. "" names the whole value.
-func at(value gjson.Result, pointer string) gjson.Result {
-	for name := range strings.SplitSeq(strings.TrimPrefix(pointer, "/"), "/") {
-		if pointer == "" {
-			return value
-		}
-
-		name = strings.ReplaceAll(strings.ReplaceAll(name, "~1", "/"), "~0", "~")
-		var found gjson.Result
-		index := -1
-		value.ForEach(func(key, member gjson.Result) bool {
-			index++
-			if value.IsArray() && strconv.Itoa(index) == name || value.IsObject() && key.String() == name {
-				found = member
-				return false
-			}
-
-			return true
-		})
-		value = found
-	}
-
-	return value
 }
