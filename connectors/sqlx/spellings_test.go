@@ -13,7 +13,7 @@ import (
 func TestAQueryHasTheCommentsAndQuotesOfItsDatabase(t *testing.T) {
 	t.Parallel()
 	for system, query := range map[string]string{
-		"MariaDB": "INSERT INTO t (note, `it's`) VALUES ('it\\'s new', 1--${payload:a}) # the customer's rows",
+		"MariaDB": "INSERT INTO t (note, `it's`) VALUES ('it\\'s new', 0--1 + ${payload:a}) # the customer's rows",
 		"SQLite":  "INSERT INTO t (note, [it's]) /* a /* b */ VALUES ('it''s new', 1 + ${payload:a})",
 	} {
 		db := databases[system](t)
@@ -38,8 +38,8 @@ func TestAFieldKeepsItsTypeInEachSpelling(t *testing.T) {
 	db := databases["SQLite"](t)
 	db.exec(t, "CREATE TABLE t (a blob, b blob)")
 
-	rows := batchOf(1, func(int) string { return `{"c":"\\x01ff"}` })
-	rows.DescribeAll(&message.Table{System: message.SystemPostgres, Columns: []message.Column{{Name: "c", Type: message.TypeBytes}}})
+	rows := batchOf(1, func(int) string { return `{"c":"Af8="}` })
+	rows.DescribeAll(&message.Table{System: message.SystemPostgres, Columns: []message.Column{{Name: "c", Type: message.TypeBytes, Spelling: message.SpellingBase64}}})
 	if err := start(t, sqlx.Config{URL: db.url, InsertQuery: "INSERT INTO t VALUES (${payload:/c}, ${payload:$.c})"}, 1).commit(t.Context(), rows); err != nil {
 		t.Fatal(err)
 	}

@@ -76,6 +76,10 @@ func ParseQuery(query string, d dialect.Dialect) (*Statement, error) {
 			return nil, fmt.Errorf("%.20q directly follows a token", s)
 		}
 
+		if i < len(q.Tokens) && strings.HasSuffix(s, "--") { // in MySQL, the space before the value would begin a comment
+			return nil, errors.New("a token directly follows --: write a space between the two signs")
+		}
+
 		if i < len(q.Tokens) && s != "" && (sqllex.IsWordByte(s[len(s)-1]) || s[len(s)-1] == '$') {
 			q.Segments[i] += " " // LIMIT$1 would be one name
 		}

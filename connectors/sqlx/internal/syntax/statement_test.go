@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -78,4 +79,23 @@ func FuzzParseStatement(f *testing.F) {
 			_ = stmt.SqlForRows(n)
 		}
 	})
+}
+
+func TestATokenStaysOutsideOfEachDatabasesCommentsAndQuotes(t *testing.T) {
+	t.Parallel()
+	for query, want := range map[string]string{
+		"SELECT ${payload:a} # the customer's rows": "SELECT $1 # the customer's rows",
+		`SELECT 'it\'s', "\"", ${payload:a}`:        `SELECT 'it\'s', "\"", $1`,
+		"SELECT a$1 FROM t LIMIT${payload:a}":       "SELECT a$1 FROM t LIMIT $1",
+		"SELECT 1 # ${payload:a}":                   "inside quotes or a comment",
+		"SELECT `${payload:a}`":                     "inside quotes or a comment",
+		`SELECT '\', ${payload:a}, '`:               "inside quotes or a comment",
+		"SELECT /*!99999 ${payload:a} */ 1":         "inside quotes or a comment",
+		"SELECT 1--${payload:a}":                    "directly follows --",
+		"SELECT 5$1, ${payload:a}":                  "parameters are written as",
+	} {
+		if stmt, err := ParseQuery(query, dialect.MySQL); err == nil && stmt.SQL != want || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %+v, %v, want %s", query, stmt, err, want)
+		}
+	}
 }
