@@ -28,11 +28,6 @@ func parsePayloadPath(text string) (payloadPath, error) {
 }
 
 // Remarks implements route.Remarker.
-func (c *LookupConfig) Remarks(route.Side) []string {
-	return fieldpath.Remarks(fieldpath.Dots, lists.Map(c.entries, func(e *LookupEntry) string { return e.Into })...)
-}
-
-// Remarks implements route.Remarker.
 func (c *AggregateConfig) Remarks(route.Side) []string {
 	return fieldpath.Remarks(fieldpath.Dots, lists.Map(c.entries, func(e *AggregateEntry) string { return e.Into })...)
 }

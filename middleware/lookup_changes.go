@@ -30,6 +30,10 @@ func (c *LookupConfig) ComputesFrom() (fields []string) {
 		}
 	}
 
+	for _, token := range tokens {
+		fields = append(fields, token.Members()...) // such as a column named a.b
+	}
+
 	return fields
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/route"
 )
@@ -99,9 +100,10 @@ func (e *LookupEntry) usesGet() bool {
 	return ok && strings.EqualFold(cmp.Or(e.requestMetadata()[metaMethod], service.RequestMethod()), http.MethodGet)
 }
 
-// Remarks warns of requests that show a service more than it needs.
+// Remarks warns of requests that show a service more than it needs, and of an into that looks like another spelling.
 func (c *LookupConfig) Remarks(route.Side) (remarks []string) {
 	for _, e := range c.entries {
+		remarks = append(remarks, fieldpath.Remarks(fieldpath.Dots, e.Into)...)
 		if e.Get == "" && e.Payload == "" && e.usesGet() {
 			remarks = append(remarks, fmt.Sprintf("the GET request for %s has the whole record as its body (to send only the URL, write get: \"/users/${payload:id}\")", e.Into))
 		}

@@ -134,6 +134,14 @@ func (s *setter) describe(l *layout) {
 			}
 		}
 
+		if template := s.sources[k].template; template != nil && s.sources[k].copies == nil {
+			for _, token := range template.Tokens() {
+				for _, name := range token.Members() { // such as a column named a.b
+					l.noteRead(name)
+				}
+			}
+		}
+
 		l.put(&s.targets[k], result)
 	}
 }
