@@ -53,6 +53,8 @@ func TestEachSettingReadsEachSpellingOfAPath(t *testing.T) {
 		{`cast: {'PATH': int}`, `"12"`, `:12`},
 		{`parse_date: ['PATH']`, `"2026/04/03 10:00"`, `"2026-04-03T10:00:00Z"`},
 		{`format_date: {fields: ['PATH'], format: "%d.%m."}`, `"2026-04-03"`, `"03.04."`},
+		{`parse: {format: logfmt, from: 'PATH'}`, `"got=yes"`, `"got":"yes"`},
+		{`replace: {fields: ['PATH'], pattern: secret, with: gone}`, `"secret"`, `"gone"`},
 		{`split: 'PATH'`, `[11,12]`, `:12`},
 		{`set: {got: '${payload:PATH}'}`, `12`, `"got":12`},
 		{`set_metadata: {got: '${payload:PATH}'}`, `12`, `got=12`},
@@ -186,7 +188,7 @@ var stepRegistry = connectors.NewRegistry([]connectors.Type{static.Type(), null.
 func TestAPathThatIsWrittenInAnotherSpellingGetsAWarning(t *testing.T) {
 	t.Parallel()
 	for step, wantsWarning := range map[string]bool{
-		`set: {/a/b: 1}`: true, `rename: {a: /b}`: true, `split: {field: a, index: /i}`: true,
+		`set: {/a/b: 1}`: true, `rename: {a: /b}`: true, `parse: {format: value, into: /v}`: true, `split: {field: a, index: /i}`: true,
 		`lookup: {from: {static: x}, into: "a[0]"}`: true, `aggregate: {consistency: single_writer, key: k, into: /s, fields: {n: count}}`: true,
 		`set: {a.b: 1, '["/c"]': 2, "Price [EUR]": 3, "$.d[0]": 4}`: false, `rename: {/a: /b}`: false, `split: /a`: false,
 		`lookup: {from: {static: x}, into: $.a.b}`: false, `lookup: {from: {static: x}, into: $}`: false,

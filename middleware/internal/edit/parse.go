@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
@@ -75,6 +76,9 @@ func (c *parseConfig) Validate() (err error) {
 
 	return nil
 }
+
+// Remarks implements route.Remarker.
+func (c *parseConfig) Remarks(route.Side) []string { return fieldpath.Remarks(fieldpath.Edit, c.Into) }
 
 // newParser returns nil for an unknown format.
 func (c *parseConfig) newParser() textparse.Parser {
