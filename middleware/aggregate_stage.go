@@ -210,7 +210,7 @@ func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]
 		for k, entry := range m.config.entries {
 			var ok bool
 			if m.scratch, ok = entry.key.Append(m.scratch[:0], b, i, route.RenderOptions{}); !ok || len(m.scratch) == 0 {
-				results[i][k].err = fmt.Errorf("a field of the key %s is missing or empty", entry.Key)
+				results[i][k].err = explainMissing(fmt.Errorf("a field of the key %s is missing or empty", entry.Key), entry.key, b.Payload(i))
 				continue
 			}
 

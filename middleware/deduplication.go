@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/state"
@@ -155,8 +156,18 @@ func (c *DeduplicationConfig) appendKey(dst []byte, b *message.Batch, i int, ide
 	return dst, kindID
 }
 
-func (c *DeduplicationConfig) missingKeyError() error {
-	return fmt.Errorf("deduplication: a field of the key %s is missing or empty (on_missing_key: message_id uses the id of the message instead)", c.Key)
+func (c *DeduplicationConfig) missingKeyError(payload []byte) error {
+	err := fmt.Errorf("deduplication: a field of the key %s is missing or empty (on_missing_key: message_id uses the id of the message instead)", c.Key)
+	return explainMissing(err, c.key, payload)
+}
+
+// explainMissing completes the error of a template that lacks a value.
+func explainMissing(err error, template *route.Template, payload []byte) error {
+	if !slices.ContainsFunc(template.Tokens(), func(token route.Token) bool { return token.Namespace == "payload" }) {
+		return err
+	}
+
+	return jsontext.HintAtParse(err, payload)
 }
 
 type deduplicationStage struct {
@@ -309,7 +320,7 @@ func (m *deduplication) Process(ctx context.Context, b *message.Batch) error {
 		return nil
 	}
 
-	keys, refused := m.readKeys(b)
+	keys := m.readKeys(b)
 	duplicate, err := m.takeKeys(ctx, b, keys)
 	if err != nil {
 		return err
@@ -324,7 +335,7 @@ func (m *deduplication) Process(ctx context.Context, b *message.Batch) error {
 		}
 
 		if i < len(keys) && keys[i] == "" {
-			bad.Add(kept, refused)
+			bad.Add(kept, m.config.missingKeyError(b.Payload(i)))
 		}
 
 		kept++
@@ -335,9 +346,8 @@ func (m *deduplication) Process(ctx context.Context, b *message.Batch) error {
 
 // readKeys returns the key of each message, "" if it has none. If the route stops at such a
 // message, the later ones are read again, and must not take their keys now.
-func (m *deduplication) readKeys(b *message.Batch) (keys []string, refused error) {
-	refused = m.config.missingKeyError()
-	keys = make([]string, 0, b.Len())
+func (m *deduplication) readKeys(b *message.Batch) []string {
+	keys := make([]string, 0, b.Len())
 	for i := range b.Len() {
 		var kind string
 		if m.scratch, kind = m.config.appendKey(m.scratch[:0], b, i, m.identity); kind != "" {
@@ -347,7 +357,7 @@ func (m *deduplication) readKeys(b *message.Batch) (keys []string, refused error
 		}
 	}
 
-	return keys, refused
+	return keys
 }
 
 // takeKeys takes the free keys for their messages, and reports which messages are duplicates.

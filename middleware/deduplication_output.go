@@ -42,7 +42,7 @@ func (m *inboxKeys) Process(_ context.Context, b *message.Batch) error {
 	for i := range b.Len() {
 		var kind string
 		if m.key, kind = m.config.appendKey(m.key[:0], b, i, m.identity); kind == "" {
-			bad.Add(i, m.config.missingKeyError())
+			bad.Add(i, m.config.missingKeyError(b.Payload(i)))
 			continue
 		}
 

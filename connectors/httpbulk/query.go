@@ -100,7 +100,7 @@ func (a *queryWriter) WriteReply(ctx context.Context, batch *message.Batch, i, j
 func (a *queryWriter) askOne(ctx context.Context, batch *message.Batch, i int, replies *message.Batch) error {
 	body, isComplete := a.question.Append(nil, batch, i, a.render)
 	if !isComplete {
-		return a.dataError(errMissingValue)
+		return a.dataError(jsontext.HintAtParse(errMissingValue, batch.Payload(i)))
 	}
 
 	response, err := a.post(ctx, body)

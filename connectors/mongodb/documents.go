@@ -315,7 +315,7 @@ func (e *encoder) findID(batch *message.Batch, i int, isJSON bool) error {
 	case e.idTemplate != nil:
 		text, ok := e.idTemplate.Append(nil, batch, i, route.RenderOptions{Identity: e.identity})
 		if !ok || len(text) == 0 || !utf8.Valid(text) {
-			return errors.New("id_field: the message lacks a value of the template")
+			return jsontext.HintAtParse(errors.New("id_field: the message lacks a value of the template"), batch.Payload(i))
 		}
 
 		id.set(bson.TypeString, appendText(nil, text))
