@@ -178,7 +178,7 @@ func TestMiddlewaresRefuseAtLoad(t *testing.T) {
 		{"input", `limiter: {messages_per_secnd: 5}`, `did you mean "messages_per_second"?`},
 		{"input", `delay: {}`, "delay_ms: is required"},
 		{"input", `delay: {delay_ms: 3600001}`, "at most"},
-		{"input", `delay: {delay: 5}`, "unknown key (known keys: delay_ms)"},
+		{"input", `delay: {delay: 5}`, "unknown key (known keys: delay_ms, after)"},
 		{"output", `lookup: {}`, "needs from and into"},
 		{"output", `lookup: {from: {static: x}}`, "into: is required"},
 		{"output", `lookup: {into: a}`, "from: is required"},

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/fieldpath"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
@@ -120,7 +121,7 @@ func (t *target) mayChange(part route.KeyPart) bool {
 }
 
 func (c *renameConfig) open(w worker) connectors.Middleware {
-	n := &renamer{renames: c.renames, names: keysOf(c.Names), moved: make([][]byte, len(c.renames)), parents: make([]int64, 2*len(c.renames))}
+	n := &renamer{path: w.stage.path, renames: c.renames, names: keysOf(c.Names), moved: make([][]byte, len(c.renames)), parents: make([]int64, 2*len(c.renames))}
 	n.walker = walker{root: c.root, visitor: n}
 
 	return newEditor(w, n, n.names, onWarn)
@@ -129,6 +130,7 @@ func (c *renameConfig) open(w worker) connectors.Middleware {
 type renamer struct {
 	walker
 	putter  putter
+	path    *route.ChangePath
 	renames []renaming
 	names   []string
 	moved   [][]byte // by rename
@@ -140,12 +142,24 @@ func (n *renamer) apply(dst []byte, r *record) ([]byte, error) {
 
 	out, err := n.walker.apply(dst, r)
 	for k, value := range n.moved {
+		if value == nil && err == nil && n.mustClear(&n.renames[k], r, out[len(dst):]) {
+			value = null
+		}
+
 		if value != nil && err == nil {
 			out, err = n.putter.put(out, len(dst), &n.renames[k].to, value)
 		}
 	}
 
 	return out, err
+}
+
+// mustClear reports whether an update's JSON column lacks a field that becomes a column of its own.
+// Without a null, the output would keep that column's old value.
+func (n *renamer) mustClear(rename *renaming, r *record, result []byte) bool {
+	return n.path != nil && !r.found[rename.field] && len(rename.from) > 1 && len(rename.to.nested) == 1 &&
+		r.plan.source.Rest == nil && changes.OpOf(n.path, r.batch, r.index) == message.OpUpdate &&
+		memberOf(r.payload, rename.from[0].name) != nil && memberOf(result, rename.to.nested[0].name) == nil
 }
 
 func (n *renamer) visit(dst []byte, r *record, m match) ([]byte, outcome, error) {

@@ -16,6 +16,7 @@ func TestFlattenLeavesNoOutdatedColumn(t *testing.T) {
 	const changes = `INSERT INTO people VALUES (1, '{"city":"Oslo"}'), (2, '{"city":"Rome"}'); UPDATE people SET home = '{"zip":1}' WHERE id = 1`
 
 	for steps, want := range map[string]struct{ rows, problem string }{
+		`rename: {home.city: home_city}; drop: home`: {"1,2 Rome", ""},
 		`flatten`: {"", "copy them with set"},
 		`set: {home_city: "${payload:home.city}"}; drop: home; flatten`: {"1,2 Rome", ""},
 	} {
