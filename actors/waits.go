@@ -78,7 +78,7 @@ func (v *partitionView) explainByQuota(known cause.Cause) cause.Cause {
 	}
 
 	if known.Kind == "" {
-		return v.stats.Throttle.Cause().Or(known)
+		return v.stats.HeldBackBy().Or(known)
 	}
 
 	return known

@@ -16,10 +16,13 @@ func (cfg *Config) withThrottle(ctx context.Context) context.Context {
 	input := cfg.Claim.Spec.InputCapabilities()
 
 	return throttle.WithRun(ctx, &throttle.Run{
-		Gauge: &cfg.Stats.Throttle, Log: cfg.Claim.Log, Limit: cfg.Claim.Spec.BusyLimit(), Drain: cfg.Drain,
+		Gauge: &cfg.Stats.throttle, Log: cfg.Claim.Log, Limit: cfg.Claim.Spec.BusyLimit(), Drain: cfg.Drain,
 		HasCallers: input.Callers && input.Resume != route.ResumeNever,
 	})
 }
+
+// HeldBackBy returns the limiter or the busy service that holds the partition back, or a zero Cause.
+func (s *Stats) HeldBackBy() cause.Cause { return s.throttle.Cause() }
 
 // expectedWait returns how long a service may stay busy before the status shows its error. A quota often lasts a minute.
 func expectedWait(err error) time.Duration {

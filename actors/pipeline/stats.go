@@ -34,8 +34,6 @@ type Stats struct {
 	Unresumable atomic.Bool
 	// DroppedFields counts fields that connectors left out of records.
 	DroppedFields connectors.DroppedFields
-	// Throttle knows whether a limiter or a busy service holds the partition back.
-	Throttle throttle.Gauge
 	// Input and Output measure single calls, if the route has the middleware metrics.
 	Input, Output CallStats
 	Lag           atomic.Int64
@@ -46,6 +44,7 @@ type Stats struct {
 	hasSeenEncoded      atomic.Bool // see warnEncoded
 	watches             watches
 	runClock            runClock
+	throttle            throttle.Gauge
 	// route is set for the counts of a branch, which nobody reads. It notices the late requests of the branch.
 	route *Stats
 }

@@ -22,6 +22,7 @@ var otherInterfaces = []string{
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
 	"parts.managedPlace", // only the built-in places have an index
+	"throttle.Pacer",     // only the limiter sets a pace
 }
 
 // isEngine reports whether a package handles the connectors of others.
