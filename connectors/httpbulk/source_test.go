@@ -138,7 +138,7 @@ func TestInputConforms(t *testing.T) {
 			t.Parallel()
 			sourcetest.Run(t, sourcetest.Harness{Records: 60, New: func(t *testing.T) *sourcetest.Subject {
 				var count atomic.Int64
-				payload := func(i int) []byte { return fmt.Appendf(nil, `{"n":%d}`, i) }
+				payload := func(i int) []byte { return fmt.Appendf(nil, `{"n":%d,"text":"%01000d"}`, i, 0) }
 				address := serveAPI(t, func(w http.ResponseWriter, r *http.Request) {
 					from, _ := strconv.Atoi(r.FormValue("from"))
 					if after, err := strconv.Atoi(r.FormValue("after")); err == nil {
