@@ -61,6 +61,10 @@ var serverCases = map[string]func(t *serverTrial){
 		var want []string
 		for id := range 100 {
 			value := fmt.Sprintf(`{"after":{"name":"n%d"}}`, id%10)
+			if id >= 90 {
+				value = fmt.Sprintf(`{"after":null,"before":{"name":"n%d"}}`, id%10)
+			}
+
 			events, want = append(events, &kgo.Record{Topic: "events", Key: fmt.Append(nil, id), Value: []byte(value)}), append(want, fmt.Sprint(id, "=", value))
 		}
 
@@ -69,7 +73,7 @@ var serverCases = map[string]func(t *serverTrial){
 
 		places, partitions := map[string]bool{}, map[int32]bool{}
 		for _, r := range t.consume("people") {
-			places[fmt.Sprint(r.Partition, r.Value)], partitions[r.Partition] = true, true
+			places[fmt.Sprint(r.Partition, r.Value[len(r.Value)-len(`n0"}}`):])], partitions[r.Partition] = true, true
 		}
 
 		if len(places) != 10 || len(partitions) < 3 {
@@ -83,7 +87,9 @@ var serverCases = map[string]func(t *serverTrial){
 	},
 	"MongoEventRouter": func(t *serverTrial) {
 		change := func(operation, document string) *kgo.Record {
-			return &kgo.Record{Topic: "documents", Value: []byte(document), Headers: []kgo.RecordHeader{{Key: "mongodb.operation", Value: []byte(operation)}}}
+			return &kgo.Record{Topic: "documents", Value: []byte(document), Headers: []kgo.RecordHeader{
+				{Key: "mongodb.operation", Value: []byte(operation)}, {Key: "mongodb.document_id", Value: []byte("e1")},
+			}}
 		}
 
 		t.runOnTopics(change("insert", `{"_id":"e1","aggregatetype":"order","aggregateid":"42","payload":{"total":5}}`), change("delete", `{"_id":"e1"}`))
