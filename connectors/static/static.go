@@ -36,7 +36,7 @@ func (c *Config) FromScalar(s string) error {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "An input repeats the same record. An output answers each message with the body, for a caller or for the middleware `lookup`."
+	return "An input repeats the same record, or gives it once in each run of a `schedule`. An output answers each message with the body, for a caller or for the middleware `lookup`."
 }
 
 // TakesLetters says that this output keeps no dead letters.
@@ -151,7 +151,9 @@ func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Rea
 	}
 
 	// As in mq-bridge, a drain has batch_size records, even if they need several batches.
-	if claim.Spec.ExitOnEmpty {
+	if claim.Spec.Schedule != nil {
+		r.end = 1
+	} else if claim.Spec.ExitOnEmpty {
 		r.end = int64(claim.Spec.BatchSize)
 	}
 

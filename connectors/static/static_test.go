@@ -162,3 +162,24 @@ func TestADrainOfLargeRecordsHasBatchSizeOfThem(t *testing.T) {
 		t.Errorf("got %d records, want 5", records)
 	}
 }
+
+func TestAScheduledRunHasOneRecord(t *testing.T) {
+	reader, err := newSource(t, &Config{Body: "{}"}).Open(t.Context(), connectors.Claim{
+		Spec: &route.Spec{BatchSize: 5, ExitOnEmpty: true, Schedule: &route.Schedule{}}, Budget: message.NewBudget(1 << 20),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	defer reader.Close()
+
+	records := 0
+	for batch, err := reader.Read(t.Context()); err == nil; batch, err = reader.Read(t.Context()) {
+		records += batch.Len()
+		batch.Release()
+	}
+
+	if records != 1 {
+		t.Errorf("got %d records, want 1", records)
+	}
+}
