@@ -30,26 +30,26 @@ func (x *Expression) Lineage() Lineage { return x.lineage }
 // FirstMember returns the top-level field of the payload in which the token's value is, or "". Of several
 // Members, it is the likeliest.
 func (t *Token) FirstMember() string {
-	if len(t.likeliest) == 0 {
+	if len(t.readings.likeliest) == 0 {
 		return ""
 	}
 
-	return t.likeliest[0].name
+	return t.readings.likeliest[0].name
 }
 
 // IsTopLevel reports whether the token copies FirstMember unchanged, as ${payload:id} and ${payload:$.id} do.
 func (t *Token) IsTopLevel() bool {
-	return len(t.likeliest) == 1 && !t.likeliest[0].isIndex && !t.Base64
+	return len(t.readings.likeliest) == 1 && !t.readings.likeliest[0].isIndex && !t.Base64
 }
 
 // Members returns the top-level field of each reading of the token's path. For a.b, these are a and a.b.
 func (t *Token) Members() []string {
-	return lists.Map(t.allPaths(), func(path fieldPath) string { return path[0].name })
+	return lists.Map(t.readings.allPaths(), func(path fieldPath) string { return path[0].name })
 }
 
 // ColumnIn returns the index of the column that the token copies unchanged, or -1.
 func (t *Token) ColumnIn(table *message.Table) int {
-	for _, path := range t.allPaths() {
+	for _, path := range t.readings.allPaths() {
 		if at := table.Index(path[0].name); at >= 0 && len(path) == 1 && !t.Base64 {
 			return at
 		} else if at >= 0 {

@@ -60,8 +60,8 @@ func (t *Template) NeededFields() (fields []NeededField) {
 	for _, token := range t.Tokens() {
 		if token.Namespace == "metadata" {
 			fields = append(fields, NeededMetadata(token.Selector)...)
-		} else if len(token.path) > 0 {
-			fields = append(fields, neededPaths(token.path.String(), token.allPaths()...)...)
+		} else if len(token.readings.path) > 0 {
+			fields = append(fields, neededPaths(token.readings.path.String(), token.readings.allPaths()...)...)
 		}
 	}
 

@@ -96,7 +96,7 @@ type Token struct {
 	// quoted: the token is inside a string of a JSON body.
 	quoted bool
 
-	readings          // of a payload token
+	readings readings // of a payload token
 	rowField readings // of ${message:before.price}
 	constant string   // what an env token was resolved to
 	generate generator
@@ -180,11 +180,11 @@ func (t *Template) compileToken(s string, env LookupEnv) (Token, error) {
 // Member returns the name of the top-level field that the token copies unchanged, if it does. If a payload
 // lacks it and Members has more names, Value may still find a value.
 func (t *Token) Member() (name string, ok bool) {
-	if len(t.path) != 1 || t.path[0].isIndex || t.Base64 {
+	if len(t.readings.path) != 1 || t.readings.path[0].isIndex || t.Base64 {
 		return "", false
 	}
 
-	return t.path[0].name, true
+	return t.readings.path[0].name, true
 }
 
 // IsMessageID reports whether the token is ${message:id}.
@@ -211,11 +211,11 @@ func (t *Token) Value(b *message.Batch, i int, identity message.Identity) (v gjs
 func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (v gjson.Result, ok bool) {
 	switch t.Namespace {
 	case "payload":
-		if t.path == nil && !jsontext.Valid(b.Payload(i)) {
+		if t.readings.path == nil && !jsontext.Valid(b.Payload(i)) {
 			return v, false // gjson doesn't check it
 		}
 
-		v = t.find(stringView(b.Payload(i)))
+		v = t.readings.find(stringView(b.Payload(i)))
 		return v, v.Type != gjson.Null
 	case "metadata":
 		m, ok := b.Meta(i, t.Selector)
