@@ -44,12 +44,11 @@ func (s *scanner) word(word string) bool {
 
 // dateParts reads three numbers with separators between them.
 func (s *scanner) dateParts() (parts, digits [3]int, ok bool) {
-	start := *s
-	if day, length := s.number(); s.isLenient && length == len("20260403") && len(s.rest) > 0 && s.rest[0]|0x20 == 't' {
-		return [3]int{day / 1e4, day / 100 % 100, day % 100}, [3]int{4, 2, 2}, true
+	if s.isLenient && len(s.rest) > len("20260403") && s.rest[len("20260403")]|0x20 == 't' && s.rest[len("2026")]-'0' <= 9 {
+		day, length := s.number()
+		return [3]int{day / 1e4, day / 100 % 100, day % 100}, [3]int{4, 2, 2}, length == len("20260403")
 	}
 
-	*s = start
 	for i := range parts {
 		if i > 0 && !s.skip("-./ ") {
 			return parts, digits, false

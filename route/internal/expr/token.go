@@ -215,7 +215,12 @@ func (t *Token) plainValue(b *message.Batch, i int, identity message.Identity) (
 			return v, false // gjson doesn't check it
 		}
 
-		v = t.readings.find(stringView(b.Payload(i)))
+		if len(t.readings.otherPaths) == 0 { // saves a call and a copy
+			v = t.readings.path.find(stringView(b.Payload(i)))
+		} else {
+			v = t.readings.find(stringView(b.Payload(i)))
+		}
+
 		return v, v.Type != gjson.Null
 	case "metadata":
 		m, ok := b.Meta(i, t.Selector)
