@@ -41,6 +41,7 @@ func (l *Logfmt) Append(dst, text []byte) ([]byte, error) {
 	if l.names == nil {
 		l.names = map[string]bool{}
 	}
+
 	defer clear(l.names)
 
 	start, hasPair := len(dst), false

@@ -41,7 +41,9 @@ func TestTriggeredRunsShowInRoutesConsoleAndMetrics(t *testing.T) {
 	node.awaitRoute(t, "export", "it is planned", func(r api.Route) bool { return r.ShownState() == "scheduled" && !r.Schedule.Next.IsZero() })
 	trigger(`{"a":1}`, "run 1 is complete", func(s *api.Schedule, r api.Route) bool { return s.Last != nil && r.Owned == 0 && r.Trouble == nil })
 	trigger(`{"a":"x"}`, "run 2 is blocked", func(s *api.Schedule, r api.Route) bool { return s.Current != nil && r.ShownState() == "quarantined" })
-	trigger(`{"a":"x"}`, "run 2 has failed", func(s *api.Schedule, _ api.Route) bool { return s.Last.Number == 2 && s.Last.Failed && s.Current != nil })
+	trigger(`{"a":"x"}`, "run 2 has failed", func(s *api.Schedule, _ api.Route) bool {
+		return s.Last.Number == 2 && s.Last.Failed && s.Current != nil
+	})
 	trigger(`{"a":4}`, "run 4 is complete", func(s *api.Schedule, r api.Route) bool {
 		return s.Last.Number == 4 && !s.Last.Failed && r.ShownState() == "scheduled" && r.Trouble == nil
 	})
