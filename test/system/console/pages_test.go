@@ -91,10 +91,10 @@ func TestEachPageInEachStateOfACluster(t *testing.T) {
 
 	breakCluster(t, node, payments)
 	b.visit("broken", map[string]string{
-		"/":                     `2 of 5 routes are stopped, the first since .*\d\d:\d\d\..*1 not answering.*set aside 3 bad records`,
-		"/routes/table_dropped": `Stopped.*The table orders of the output does not exist.*Next: Create the table`,
+		"/":                     `2 of 5 routes are quarantined.*, the first since .*\d\d:\d\d\..*1 not answering.*set aside 3 bad records`,
+		"/routes/table_dropped": `Quarantined.*The table orders of the output does not exist.*Next: Create the table`,
 		"/leases":               "The fence has refused.*table_dropped",
-		"/cluster":              "1 of 3 nodes doesn't answer.*Down",
+		"/cluster":              "1 of 3 nodes doesn't answer.*Gone",
 		"/dead-letters":         "3 dead letters are waiting",
 		"/dead-letters/confirm?action=replay&route=payments": `Send 3 dead letters again\?`,
 	})
