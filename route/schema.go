@@ -301,7 +301,7 @@ func (s schemaMaker) fieldsSchema(t reflect.Type) object {
 // fieldSchema describes the value of one key.
 func (s schemaMaker) fieldSchema(f field, key string) object {
 	out := s.valueSchema(f.typ, key, f)
-	if f.scalar && f.typ.Kind() == reflect.Pointer {
+	if f.scalar && isStructPointer(f.typ) {
 		out = object{"anyOf": []any{out, object{"type": "string"}}}
 	} else if f.scalar {
 		out = object{"anyOf": []any{out, out["items"]}}

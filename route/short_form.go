@@ -85,10 +85,14 @@ func (n *node) unmask() {
 
 // expandScalar returns the list or the mapping that a single value stands for.
 func expandScalar(n *node, full reflect.Type) *node {
-	if full.Kind() != reflect.Pointer {
+	if !isStructPointer(full) {
 		return &node{kind: sequenceNode, items: []*node{n}, line: n.line, col: n.col}
 	}
 
 	first := entry{key: fieldsOf(full.Elem())[0].name, line: n.line, col: n.col, value: n}
 	return &node{kind: mappingNode, entries: []entry{first}, line: n.line, col: n.col}
+}
+
+func isStructPointer(t reflect.Type) bool {
+	return t.Kind() == reflect.Pointer && t.Elem().Kind() == reflect.Struct
 }
