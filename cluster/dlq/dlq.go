@@ -281,6 +281,11 @@ func (p *place) identify(ctx context.Context) (string, error) {
 	return cmp.Or(id, p.name), err
 }
 
+func writesFiles(leg route.OutputLeg) bool {
+	repeat := leg.Endpoint.SinkCapabilities().Repeat
+	return repeat == route.RepeatByName || repeat == route.RepeatByTruncation
+}
+
 func (q *Queue) checkReplay() error {
 	for _, p := range q.places {
 		if p.editor != "" {
@@ -289,6 +294,10 @@ func (q *Queue) checkReplay() error {
 	}
 
 	spec := q.cfg.Spec
+	if spec.Schedule != nil && spec.Schedule.ReadsAll && slices.ContainsFunc(spec.Outputs(), writesFiles) {
+		return errors.New("cannot replay: each run of the schedule writes all records to files anew (fix the input, run mqbctl trigger, and purge these letters)")
+	}
+
 	usesDisk := spec.StoreLocality() == route.NodeLocal || route.MiddlewareLocality(spec, q.cfg.Registry) == route.NodeLocal ||
 		slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool { return q.isOnNode(leg.Endpoint) })
 	if usesDisk && len(q.cfg.Hosts) > 0 && !slices.Contains(q.cfg.Hosts, q.cfg.Env.Node) {

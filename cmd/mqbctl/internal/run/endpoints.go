@@ -68,6 +68,11 @@ func (l *LocalRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 		}
 
 		l.expected[e.Spec.Name] = partitions
+		// A check may create the folder of an output, whose name only the run knows.
+		if schedule := e.Spec.Schedule; schedule != nil && schedule.ReadsAll && e.Spec.Output.SinkCapabilities().Repeat == route.RepeatByName {
+			continue
+		}
+
 		if !checksOutputs || l.follow && e.Spec.IsDrainer() { // an outbox fills while its output is away
 			continue
 		}
