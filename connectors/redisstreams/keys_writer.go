@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -73,9 +74,13 @@ func (w *keyWriter) Write(ctx context.Context, batch *message.Batch, i, j int) e
 			}
 		}
 
+		hook.At("keyed.before-send")
+
 		if err := w.send(ctx, &request); err != nil {
 			return err
 		}
+
+		hook.At("keyed.answered")
 	}
 
 	return failed.Result(j - i)

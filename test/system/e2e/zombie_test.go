@@ -78,14 +78,15 @@ func TestWriteOfAZombieFrozenBetweenCheckAndWriteIsRefusedByTheStore(t *testing.
 	fleettest.NoNoise(t, f, zombie)
 }
 
-// With the gate on, the zombie stops at its gate before it writes.
+// With the gate on, the zombie stops at its gate before it writes. It freezes at its first records, since
+// a later commit may be on its way already, and only the store could refuse that.
 //
 //tier:all
 func TestWokenNodeStopsAtItsGate(t *testing.T) {
 	t.Parallel()
 	f := fleettest.New(t, fleettest.Hooks)
 	in, out := growing.CSV(t, f.Dir, 1, 500), filepath.Join(f.Dir, "out")
-	zombie, _ := freezeFirstOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "part.staged@4")
+	zombie, _ := freezeFirstOwner(t, f, in.Parts("r", out, "batch_size: 50", "roll: {age: 300ms}"), "part.staged@1")
 	f.Thaw(zombie)
 	fleettest.AwaitLog(t, f, zombie, "by=gate", time.Minute)
 

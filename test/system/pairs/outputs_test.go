@@ -83,6 +83,7 @@ var (
 	toMongoServer = output{endpoint{"mongodb_server", "`mongodb`, one server", ""}, intoMongoServer, inKeyedWrites}
 	toNATS        = output{endpoint{"nats", "`nats`, `deduplicate`", ""}, intoNATS, inKeyedWrites}
 	toSQS         = output{endpoint{"sqs", "`aws`, FIFO", ""}, intoSQS, inKeyedWrites}
+	toRedisKeys   = output{endpoint{"redis_keys", "`redis_keys`", ""}, intoRedisKeys, inKeyedWrites}
 )
 
 // idOf returns the id of a JSON object. CSV gives it as a string.
@@ -161,6 +162,28 @@ func intoMongo(t *testing.T, server *harness.MongoServer) sink {
 		fleettest.Must(t, cursor.All(t.Context(), &documents))
 		for _, document := range documents {
 			ids = append(ids, document.ID)
+		}
+
+		return ids
+	}}
+}
+
+// intoRedisKeys names each key after the id that mqb gives its message, so a repeat with another id would show.
+func intoRedisKeys(t *testing.T) sink {
+	server, prefix := harness.Redis(t), newName()
+	client := server.Client(t)
+
+	return sink{yaml: fmt.Sprintf(`redis_keys: {url: %q, key: "%s:${message:id}"}`, server.URL(), prefix), read: func() (ids []int) {
+		keys, err := client.Do(t.Context(), client.B().Keys().Pattern(prefix+":*").Build()).AsStrSlice()
+		if fleettest.Must(t, err); len(keys) == 0 {
+			return nil
+		}
+
+		values, err := client.Do(t.Context(), client.B().Arbitrary("MGET").Args(keys...).Build()).AsStrSlice()
+		fleettest.Must(t, err)
+
+		for _, value := range values {
+			ids = append(ids, idOf(t, []byte(value)))
 		}
 
 		return ids
