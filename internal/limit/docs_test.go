@@ -84,8 +84,9 @@ var constants = map[string][]string{
 		"route/internal/expr/value.go:maxNumberBytes",
 		"route/internal/expr/value.go:maxPlaces",
 	},
-	"digits": {"internal/typed/fields/values.go:MaxDecimalDigits", "internal/typed/jsonschema/library.go:maxDigits"},
-	"names":  {"internal/folders/namer.go:maxNameBytes", "internal/folders/namer.go:maxPathBytes", "checkpoint/once/entry.go:MaxKeyBytes"},
+	"digits":           {"internal/typed/fields/values.go:MaxDecimalDigits", "internal/typed/jsonschema/library.go:maxDigits"},
+	"a line of logfmt": {"middleware/internal/textparse/logfmt.go:maxKeys"},
+	"names":            {"internal/folders/namer.go:maxNameBytes", "internal/folders/namer.go:maxPathBytes", "checkpoint/once/entry.go:MaxKeyBytes"},
 
 	"a batch":                            {"middleware/compression.go:maxBatchBytes", "middleware/internal/edit/edit.go:maxGrowth"},
 	"a Parquet schema":                   {"internal/typed/parquetread/schema.go:maxDepth", "internal/typed/parquetread/types.go:maxDecimalDigits"},
@@ -96,6 +97,7 @@ var constants = map[string][]string{
 		"connectors/file/internal/partdir/directory.go:MaxManifestBytes connectors/objectstore/bucket.go:maxManifestBytes",
 		"input.go:maxPositionBytes",
 	},
+	"an API as input":   {"connectors/httpbulk/connection.go:maxAnswerBytes", "connectors/httpbulk/source.go:maxCursorBytes"},
 	"a schema registry": {"middleware/internal/registry/client.go:maxReferences", "middleware/internal/registry/client.go:maxRegistered"},
 
 	"versions of a route":    {"cluster/catalog/versions.go:MaxVersions", "cluster/catalog/versions.go:maxVersionBytes"},
@@ -105,8 +107,9 @@ var constants = map[string][]string{
 		"internal/typed/fields/values.go:MaxNestedDepth",
 		"internal/typed/fields/values.go:MaxNestedColumns",
 	},
-	"`weak_join`":        {"middleware/weak_join.go:maxHeldBytes"},
-	"a result of `Once`": {"checkpoint/once/entry.go:MaxResultBytes"},
+	"old values of a change": {"message/row.go:maxNotedBefore", "message/row.go:MaxBefore"},
+	"`weak_join`":            {"middleware/weak_join.go:maxHeldBytes"},
+	"a result of `Once`":     {"checkpoint/once/entry.go:MaxResultBytes"},
 	"`mqbctl dlq`": {
 		"cluster/dlq/list.go:MaxListed",
 		"actors/replay.go:RoundLetters",
@@ -132,7 +135,7 @@ var constants = map[string][]string{
 var (
 	fixedRow   = regexp.MustCompile(`(?m)^\| ([^|]+) \| ([^|]*\d[^|]*) \|$`)
 	figure     = regexp.MustCompile(`\d+(,\d{3})*( [KMG]iB)?`)
-	settingRow = regexp.MustCompile("(?m)^\\| \\[(`\\w+`)\\]\\(([^)#]+)[^|]* \\| ([^|]+) \\|")
+	settingRow = regexp.MustCompile("(?m)^\\| \\[(`[\\w.]+`)\\]\\(([^)#]+)[^|]* \\| ([^|]+) \\|")
 	// unboundedRead matches calls that read without a limit.
 	unboundedRead = regexp.MustCompile(`os\.ReadFile\(|tls\.LoadX509KeyPair\(|\bio\.ReadAll\([\w.]+\)`)
 )
