@@ -46,8 +46,7 @@ func (r *statusReporter) keepPulse(ctx context.Context) {
 	defer cancel()
 
 	r.lookedAt = time.Now()
-	pulse := lease.Pulse{Behind: time.Since(r.currentAt), Interval: progressPace.interval(r.size)}
-	if err := r.writePulse(ctx, r.node.session.Lease(), pulse); err != nil {
+	if err := r.writePulse(ctx, r.node.session.Lease(), r.currentPulse()); err != nil {
 		r.node.cfg.Log.Debug("cannot write the pulse", "error", err)
 	}
 }

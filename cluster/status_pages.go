@@ -71,12 +71,12 @@ func (r *statusReporter) statusOps(id lease.LeaseID, value encodedStatus) (ops [
 }
 
 // splitBySize divides operations into batches whose values have at most limit bytes, unless one alone is larger.
-// It returns at least one batch.
+// It returns at least one batch. The caller may append to each.
 func splitBySize(ops []lease.Op, limit int) (batches [][]lease.Op) {
 	start, size := 0, 0
 	for i, op := range ops {
 		if size += len(op.Value); size > limit && i > start {
-			batches = append(batches, ops[start:i])
+			batches = append(batches, ops[start:i:i])
 			start, size = i, len(op.Value)
 		}
 	}

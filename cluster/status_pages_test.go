@@ -54,6 +54,9 @@ type statusWrites struct {
 	lease.Coordinator
 	bytes      atomic.Int64
 	losesReply atomic.Bool // of the next write
+	// If delaysWrite is set, the next write fails. late then delivers it.
+	delaysWrite atomic.Bool
+	late        atomic.Pointer[func() (lease.Result, error)]
 }
 
 func (c *statusWrites) Txn(ctx context.Context, compares []lease.Compare, ops []lease.Op) (lease.Result, error) {
@@ -66,6 +69,11 @@ func (c *statusWrites) Txn(ctx context.Context, compares []lease.Compare, ops []
 		if strings.Contains(op.Key, "/status") {
 			size += len(op.Value)
 		}
+	}
+
+	if size > 0 && c.delaysWrite.Swap(false) {
+		c.late.Store(new(func() (lease.Result, error) { return c.Coordinator.Txn(context.WithoutCancel(ctx), compares, ops) }))
+		return lease.Result{}, lease.ErrUnavailable
 	}
 
 	result, err := c.Coordinator.Txn(ctx, compares, ops)
@@ -116,6 +124,30 @@ func (w *testCluster) awaitState(state lease.State, count int) {
 	w.awaitStatus(fmt.Sprint(count, " ", state), func(status lease.NodeStatus) bool {
 		return len(slices.DeleteFunc(status.Partitions, func(p lease.PartitionStatus) bool { return p.State != state })) == count
 	})
+}
+
+func TestLateWriteLeavesTheNewerStatus(t *testing.T) {
+	for _, count := range []int{1, 2000} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			inBubble(t, func(cluster *testCluster) {
+				runner := &reportingRunner{partitions: runningPartitions("r", count)}
+				writes := cluster.startReporting(runner)
+				cluster.awaitPartitions(count)
+
+				writes.delaysWrite.Store(true)
+				for _, state := range []lease.State{lease.StateDraining, lease.StateDone} {
+					runner.change(func() { runner.partitions[0].State = state })
+					cluster.awaitState(state, 1)
+				}
+
+				if _, err := (*writes.late.Load())(); err != nil {
+					cluster.t.Fatal(err)
+				}
+
+				cluster.awaitState(lease.StateDone, 1)
+			})
+		})
+	}
 }
 
 func TestLargeStatusOmitsNoPartition(t *testing.T) {

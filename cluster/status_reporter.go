@@ -93,6 +93,7 @@ type statusReporter struct {
 	writtenAt time.Time
 	currentAt time.Time // when value was last known to be up to date
 	pulsedAt  time.Time
+	revision  int64  // of the stored pulse, as far as it is known
 	load      []byte // as stored with loadLease
 	loadLease lease.LeaseID
 
@@ -141,7 +142,7 @@ func (r *statusReporter) report(ctx context.Context) time.Duration {
 			r.session, r.digest = session, digest
 		}
 	case isPulseDue:
-		err = r.writePulse(ctx, id, lease.Pulse{Behind: time.Since(r.currentAt), Interval: progressPace.interval(r.size)})
+		err = r.writePulse(ctx, id, r.currentPulse())
 	}
 
 	if err != nil {
@@ -184,7 +185,7 @@ func (r *statusReporter) writeStatus(ctx context.Context, id lease.LeaseID, valu
 	// A write that fails may have taken effect.
 	r.value, r.mayHavePages = encodedStatus{}, r.mayHavePages || value.pages != nil
 	for _, ops := range batches[:last] {
-		if _, err := r.node.cfg.Coordinator.Txn(ctx, nil, ops); err != nil {
+		if err := r.writePulse(ctx, id, r.currentPulse(), ops...); err != nil {
 			return err
 		}
 	}
@@ -208,12 +209,43 @@ func (r *statusReporter) writePulse(ctx context.Context, id lease.LeaseID, pulse
 	}
 
 	r.load = nil // a write that fails may have taken effect
-	if _, err := r.node.cfg.Coordinator.Txn(ctx, nil, append(with, put)); err != nil {
+	if err := r.writeInOrder(ctx, append(with, put)); err != nil {
 		return err
 	}
 
 	r.pulsedAt, r.load, r.loadLease = r.lookedAt, encoded, id
 	return nil
+}
+
+// currentPulse describes the status that is stored.
+func (r *statusReporter) currentPulse() lease.Pulse {
+	return lease.Pulse{Behind: time.Since(r.currentAt), Interval: progressPace.interval(r.size)}
+}
+
+// writeInOrder commits ops, which must include the pulse. A write that has timed out may still arrive.
+// So each compares the revision of the pulse, and can't replace a newer status.
+func (r *statusReporter) writeInOrder(ctx context.Context, ops []lease.Op) error {
+	coordinator, key := r.node.cfg.Coordinator, r.node.keys.Pulse(r.node.cfg.Name)
+	for {
+		res, err := coordinator.Txn(ctx, []lease.Compare{lease.ModRevisionIs(key, r.revision)}, ops)
+		if err != nil {
+			return err
+		}
+
+		if res.Succeeded {
+			r.revision = res.Revision
+			return nil
+		}
+
+		stored, _, err := coordinator.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+
+		if r.revision = 0; stored != nil {
+			r.revision = stored.ModRevision
+		}
+	}
 }
 
 // hideRetries gives each partition that is being retried the state that it had before. Most retries fail
