@@ -18,8 +18,6 @@ const (
 	clockInterval = time.Second
 	// The leader asks whether runs have ended: often at first, and less often as they last.
 	minRunPoll, maxRunPoll = 50 * time.Millisecond, 5 * time.Second
-	// maxClockLead is how far the last run may be in the future before a requested one sets the schedule back.
-	maxClockLead = 24 * time.Hour
 )
 
 // timetable begins and ends the runs of scheduled routes while this node is the leader.
@@ -145,7 +143,8 @@ func startRun(runs *lease.Runs, schedule *route.Schedule, now time.Time) lease.S
 		run.Time = schedule.Latest(runs.Next, now)
 	}
 
-	if run.Manual && runs.Last.Time.Sub(now) > maxClockLead { // a clock was wrong, and nothing would run until then
+	// If the last run is in the future, only an operator knows whether its clock was wrong or this one is.
+	if run.Manual && runs.SetsBack {
 		runs.Next = time.Time{}
 	} else {
 		run.Time = laterTime(run.Time, runs.Last.Time.Add(time.Second))
@@ -155,7 +154,7 @@ func startRun(runs *lease.Runs, schedule *route.Schedule, now time.Time) lease.S
 		runs.Next = schedule.Next(run.Time)
 	}
 
-	runs.Current, runs.Requested = run, false
+	runs.Current, runs.Requested, runs.SetsBack = run, false, false
 	return run
 }
 

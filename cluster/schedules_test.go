@@ -25,19 +25,20 @@ func TestARunUsesUpTheTimesUntilNow(t *testing.T) {
 	for name, c := range map[string]struct {
 		last, next, now    string
 		wantTime, wantNext string
-		isManual           bool
+		isManual, setsBack bool
 	}{
-		"on time":                 {"", "2027-01-04 03:00:00", "2027-01-04 03:00:01", "2027-01-04 03:00:00", "2027-01-05 03:00:00", false},
-		"a year was missed":       {"", "2026-01-04 03:00:00", "2027-01-04 02:00:00", "2027-01-03 03:00:00", "2027-01-04 03:00:00", false},
-		"requested":               {"", "2027-01-04 03:00:00", "2027-01-04 01:00:00", "2027-01-04 01:00:00", "2027-01-04 03:00:00", true},
-		"twice in one second":     {"2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-05 03:00:00", true},
-		"this clock is behind":    {"2027-01-04 03:00:00", "2027-01-05 03:00:00", "2027-01-04 02:50:00", "2027-01-04 03:00:01", "2027-01-05 03:00:00", true},
-		"a clock was years ahead": {"2099-01-01 03:00:00", "2099-01-02 03:00:00", "2027-01-04 02:50:00", "2027-01-04 02:50:00", "2027-01-04 03:00:00", true},
+		"on time":                   {"", "2027-01-04 03:00:00", "2027-01-04 03:00:01", "2027-01-04 03:00:00", "2027-01-05 03:00:00", false, false},
+		"a year was missed":         {"", "2026-01-04 03:00:00", "2027-01-04 02:00:00", "2027-01-03 03:00:00", "2027-01-04 03:00:00", false, false},
+		"requested":                 {"", "2027-01-04 03:00:00", "2027-01-04 01:00:00", "2027-01-04 01:00:00", "2027-01-04 03:00:00", true, false},
+		"twice in one second":       {"2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-04 02:59:59", "2027-01-04 03:00:00", "2027-01-05 03:00:00", true, false},
+		"this clock is behind":      {"2027-01-04 03:00:00", "2027-01-05 03:00:00", "2027-01-04 02:50:00", "2027-01-04 03:00:01", "2027-01-05 03:00:00", true, false},
+		"this clock is days behind": {"2027-01-04 03:00:00", "2027-01-05 03:00:00", "2027-01-01 02:50:00", "2027-01-04 03:00:01", "2027-01-05 03:00:00", true, false},
+		"set back by years":         {"2099-01-01 03:00:00", "2099-01-02 03:00:00", "2027-01-04 02:50:00", "2027-01-04 02:50:00", "2027-01-04 03:00:00", true, true},
 	} {
-		runs := lease.Runs{Next: at(c.next), Requested: true, Last: lease.ScheduledRun{Number: 4, Time: at(c.last)}}
+		runs := lease.Runs{Next: at(c.next), Requested: true, SetsBack: c.setsBack, Last: lease.ScheduledRun{Number: 4, Time: at(c.last)}}
 		run := startRun(&runs, spec.Schedule, at(c.now))
 
-		if run.Number != 5 || !run.Time.Equal(at(c.wantTime)) || run.Manual != c.isManual || !runs.Next.Equal(at(c.wantNext)) || runs.Requested {
+		if run.Number != 5 || !run.Time.Equal(at(c.wantTime)) || run.Manual != c.isManual || !runs.Next.Equal(at(c.wantNext)) || runs.Requested || runs.SetsBack {
 			t.Errorf("%s: %+v", name, runs)
 		}
 	}

@@ -10,6 +10,8 @@ type Runs struct {
 	Next time.Time `json:"next,omitzero"`
 	// Requested means that an operator wants a run as soon as possible.
 	Requested bool `json:"requested,omitempty"`
+	// SetsBack means that the requested run frees all times after its start, even those that have run.
+	SetsBack bool `json:"sets_back,omitempty"`
 	// Current is zero between runs. Last is the one that ended last.
 	Current ScheduledRun `json:"current,omitzero"`
 	Last    ScheduledRun `json:"last,omitzero"`
@@ -21,7 +23,8 @@ type Runs struct {
 type ScheduledRun struct {
 	// Number counts from 1.
 	Number uint64 `json:"number"`
-	// Time is the latest time of the schedule that the run stands for, or its start if it is Manual. No two runs have the same.
+	// Time is the latest time of the schedule that the run stands for, or its start if it is Manual.
+	// No two runs have the same, unless the schedule was set back.
 	Time   time.Time `json:"time"`
 	Manual bool      `json:"manual,omitempty"`
 	Began  time.Time `json:"began"`

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -40,8 +41,13 @@ type Triggered struct {
 }
 
 func (s *Server) triggerRoute(r *http.Request) (any, error) {
+	setsBack, err := parseBool(r.URL.Query(), "set_back")
+	if err != nil {
+		return nil, err
+	}
+
 	name := r.PathValue("route")
-	number, err := s.cfg.Catalog.Trigger(r.Context(), name)
+	number, err := s.cfg.Catalog.Trigger(r.Context(), name, catalog.TriggerOptions{SetsBack: setsBack})
 
 	return Triggered{Route: name, Run: number}, err
 }

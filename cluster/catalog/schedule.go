@@ -7,9 +7,15 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
+// TriggerOptions are the options of Trigger.
+type TriggerOptions struct {
+	// SetsBack continues the schedule from the start of the run. Later times run again if they have run before.
+	SetsBack bool
+}
+
 // Trigger asks for a run of a scheduled route. It begins as soon as the current one, if any, has ended or is blocked.
 // Trigger returns the number that the run will have.
-func (c *Catalog) Trigger(ctx context.Context, name string) (uint64, error) {
+func (c *Catalog) Trigger(ctx context.Context, name string, opts TriggerOptions) (uint64, error) {
 	entry, def, err := c.getDefinition(ctx, name)
 
 	switch {
@@ -23,7 +29,11 @@ func (c *Catalog) Trigger(ctx context.Context, name string) (uint64, error) {
 		return 0, &Refusal{Route: name, Reason: "it is paused", Hint: "run mqbctl resume " + name + " first"}
 	}
 
-	entry, err = c.updateRoute(ctx, name, func(route *lease.Route) { route.Runs.Requested = true })
+	entry, err = c.updateRoute(ctx, name, func(route *lease.Route) {
+		route.Runs.Requested = true
+		route.Runs.SetsBack = route.Runs.SetsBack || opts.SetsBack
+	})
+
 	return max(entry.Route.Runs.Current.Number, entry.Route.Runs.Last.Number) + 1, err
 }
 
@@ -31,7 +41,7 @@ func (c *Catalog) Trigger(ctx context.Context, name string) (uint64, error) {
 // and whose node therefore leaves the runs open.
 func (c *Catalog) EndRun(ctx context.Context, name string) error {
 	_, err := c.updateRoute(ctx, name, func(route *lease.Route) {
-		if route.Runs.Requested = false; route.Runs.IsRunning() {
+		if route.Runs.Requested, route.Runs.SetsBack = false, false; route.Runs.IsRunning() {
 			route.Runs.End(time.Now(), false)
 		}
 	})

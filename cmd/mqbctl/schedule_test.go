@@ -5,7 +5,29 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/lease"
 )
+
+func TestTriggerSetsAScheduleBackOnlyIfAsked(t *testing.T) {
+	t.Parallel()
+
+	n := newNode(t)
+	wantResult(t, n.runCtl(t, plain+"    schedule: '@daily'\n", "apply", "-"), 0, "")
+
+	for _, line := range []string{"trigger orders", "trigger orders --set-back"} {
+		wantResult(t, n.runCtl(t, "", strings.Fields(line)...), 0, "is requested")
+
+		kv, _, err := n.c.Get(t.Context(), n.keys.Route("orders"))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if stored, _ := lease.Decode[lease.Route](kv.Value); !stored.Runs.Requested || stored.Runs.SetsBack != strings.Contains(line, "--set-back") {
+			t.Errorf("%s: %+v", line, stored.Runs)
+		}
+	}
+}
 
 func TestEachScheduledRunHasFilesOfItsOwn(t *testing.T) {
 	t.Parallel()

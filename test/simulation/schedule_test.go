@@ -49,6 +49,7 @@ type almanac struct {
 	ran     map[time.Time]bool
 	written map[string][]int64 // by checkpoint key; with readsAll, only in this run
 	wanted  [partitions]int64  // the ends of the input when the run began
+	owed    map[string]int64   // wanted of the run that ended last, by checkpoint key
 	failed  int
 }
 
@@ -144,6 +145,7 @@ func (a *almanac) checkEnd(run lease.ScheduledRun) {
 	}
 
 	for i, end := range a.wanted {
+		a.owed[a.route.key(i)] = end
 		for number := range end {
 			if _, isWritten := slices.BinarySearch(a.written[a.route.key(i)], number); kindOf(number) == kindWritten && !isWritten {
 				a.w.failf("run %d ends without record %d of partition %d", run.Number, number, i)
@@ -159,8 +161,9 @@ func (a *almanac) checkCommit(key, series string, rows []int64) {
 	switch written := a.written[key]; {
 	case len(rows) == 0:
 	case a.readsAll && (series != a.stored.Series || !a.stored.Runs.IsRunning()):
-		// The owner of a failed run may be frozen. The claim of the next run fences it.
-		if !a.stored.Runs.Last.Failed {
+		// An owner may be frozen in a commit until the claim of the next run fences it. If its run
+		// was complete, the commit can only have records that came after the run began.
+		if !a.stored.Runs.Last.Failed && rows[0] < a.owed[key] {
 			a.w.failf("%v reach %s outside of their run", rows, key)
 		}
 	case len(written) > 0 && rows[0] <= written[len(written)-1]:
@@ -182,7 +185,7 @@ func (a *almanac) runStorm(until time.Time) {
 
 			switch draw, process := w.rng.IntN(10), w.alive[name]; {
 			case draw == 0:
-				_, _ = w.catalog.Trigger(context.Background(), a.route.name)
+				_, _ = w.catalog.Trigger(context.Background(), a.route.name, catalog.TriggerOptions{})
 			case process == nil:
 			case draw < 5:
 				w.addEvent("%s crashes", name)
@@ -211,7 +214,7 @@ func TestScheduledTimesRunOnce(t *testing.T) {
 		w.routes = w.routes[1:]
 		a := &almanac{
 			w: w, route: w.routes[0], readsAll: seed%4 < 2, gap: calendar.gap, times: calendar.listTimes(t),
-			ran: map[time.Time]bool{}, written: map[string][]int64{},
+			ran: map[time.Time]bool{}, written: map[string][]int64{}, owed: map[string]int64{},
 		}
 		w.almanac = a
 

@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
 func nodePath(node, rest string) string { return "/v1/nodes/" + url.PathEscape(node) + rest }
@@ -52,8 +53,14 @@ func (c *Client) Pause(ctx context.Context, name string) error {
 }
 
 // Trigger asks for a run of a scheduled route.
-func (c *Client) Trigger(ctx context.Context, name string) (v api.Triggered, err error) {
-	err = c.call(ctx, http.MethodPost, routePath(name, "/trigger"), nil, &v)
+func (c *Client) Trigger(ctx context.Context, name string, opts catalog.TriggerOptions) (v api.Triggered, err error) {
+	path := routePath(name, "/trigger")
+	if opts.SetsBack {
+		path += "?set_back=true"
+	}
+
+	err = c.call(ctx, http.MethodPost, path, nil, &v)
+
 	return v, err
 }
 

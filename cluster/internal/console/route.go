@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -86,7 +87,7 @@ func resumeRoute(v *visit) error {
 
 func triggerRoute(v *visit) error {
 	return v.changeRoute(func(ctx context.Context, name string) error {
-		_, err := v.api.Trigger(ctx, name)
+		_, err := v.api.Trigger(ctx, name, catalog.TriggerOptions{})
 		return err
 	}, "A run is requested.")
 }

@@ -7,12 +7,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 )
 
 // TriggerCommand returns mqbctl trigger.
 func TriggerCommand(c *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var opts catalog.TriggerOptions
+
+	cmd := &cobra.Command{
 		Use:   "trigger ROUTE",
 		Short: "Start a run of a scheduled route now",
 		Long: `Start a run of a scheduled route now. The times of its schedule stay as they are.
@@ -21,7 +24,7 @@ If a run is in progress, the new one begins after it. If that run is blocked, it
 as failed. mqbctl routes shows how a run went.`,
 		Args: cli.ExactArgs(1),
 		RunE: c.WithClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
-			v, err := cl.Trigger(cmd.Context(), args[0])
+			v, err := cl.Trigger(cmd.Context(), args[0], opts)
 			if err != nil {
 				return err
 			}
@@ -29,4 +32,7 @@ as failed. mqbctl routes shows how a run went.`,
 			return c.Print(v, func(w io.Writer) { fmt.Fprintf(w, "%s: run %d is requested\n", cli.SafeText(v.Route), v.Run) })
 		}),
 	}
+	cmd.Flags().BoolVar(&opts.SetsBack, "set-back", false, "continue the schedule from now, after a clock was ahead; times that ran too early run again")
+
+	return cmd
 }

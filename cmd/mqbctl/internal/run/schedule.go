@@ -37,7 +37,7 @@ func (l *LocalRun) startSchedules(ctx context.Context, list []catalog.Explanatio
 		default:
 			fmt.Fprintf(l.Err, "note: route %s runs once now (add --follow to keep to its schedule)\n", name)
 
-			if _, err := l.catalog.Trigger(ctx, name); err != nil {
+			if _, err := l.catalog.Trigger(ctx, name, catalog.TriggerOptions{}); err != nil {
 				return err
 			}
 		}
