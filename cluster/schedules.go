@@ -118,7 +118,7 @@ func (t *timetable) isDue(runs *lease.Runs, now time.Time) bool {
 
 func hasCome(next, now time.Time) bool { return !next.IsZero() && !next.After(now) }
 
-// beginRun begins a run, unless a partition still has an owner from the one before. None can get a
+// beginRun begins a run, unless a partition still has an owner from the previous run. None can get a
 // new owner, since a resting route isn't run, and an acquire compares the route's revision.
 func (t *timetable) beginRun(ctx context.Context, r scheduledRoute, now time.Time) {
 	if owners, _, err := t.cfg.Coordinator.List(ctx, t.keys.Owners(r.name)); err != nil || len(owners) > 0 {

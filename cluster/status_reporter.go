@@ -242,7 +242,8 @@ func (r *statusReporter) writeInOrder(ctx context.Context, ops []lease.Op) error
 			return err
 		}
 
-		if r.revision = 0; stored != nil {
+		r.revision = 0 // the pulse ends with its lease
+		if stored != nil {
 			r.revision = stored.ModRevision
 		}
 	}

@@ -10,7 +10,7 @@ type Runs struct {
 	Next time.Time `json:"next,omitzero"`
 	// Requested means that an operator wants a run as soon as possible.
 	Requested bool `json:"requested,omitempty"`
-	// SetsBack means that the requested run frees all times after its start, even those that have run.
+	// SetsBack means that the schedule continues from the start of the requested run, even if later times have run.
 	SetsBack bool `json:"sets_back,omitempty"`
 	// Current is zero between runs. Last is the one that ended last.
 	Current ScheduledRun `json:"current,omitzero"`

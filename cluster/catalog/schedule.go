@@ -41,7 +41,8 @@ func (c *Catalog) Trigger(ctx context.Context, name string, opts TriggerOptions)
 // and whose node therefore leaves the runs open.
 func (c *Catalog) EndRun(ctx context.Context, name string) error {
 	_, err := c.updateRoute(ctx, name, func(route *lease.Route) {
-		if route.Runs.Requested, route.Runs.SetsBack = false, false; route.Runs.IsRunning() {
+		route.Runs.Requested, route.Runs.SetsBack = false, false
+		if route.Runs.IsRunning() {
 			route.Runs.End(time.Now(), false)
 		}
 	})

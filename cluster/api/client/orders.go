@@ -60,7 +60,6 @@ func (c *Client) Trigger(ctx context.Context, name string, opts catalog.TriggerO
 	}
 
 	err = c.call(ctx, http.MethodPost, path, nil, &v)
-
 	return v, err
 }
 
