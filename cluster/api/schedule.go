@@ -12,7 +12,7 @@ import (
 
 var (
 	descNextRun = prometheus.NewDesc("mqb_schedule_next_timestamp_seconds",
-		"When the next run of a scheduled route is due. It is in the past while the run before holds it up.", []string{"route"}, nil)
+		"When the next run of a scheduled route is due. It is in the past while the previous run holds it up.", []string{"route"}, nil)
 	descCompleteRun = prometheus.NewDesc("mqb_schedule_complete_timestamp_seconds",
 		"When the last complete run of a scheduled route ended.", []string{"route"}, nil)
 )

@@ -18,10 +18,13 @@ func TriggerCommand(c *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trigger ROUTE",
 		Short: "Start a run of a scheduled route now",
-		Long: `Start a run of a scheduled route now. The times of its schedule stay as they are.
+		Long: `Start a run of a scheduled route now.
 
 If a run is in progress, the new one begins after it. If that run is blocked, it ends
-as failed. mqbctl routes shows how a run went.`,
+as failed. mqbctl routes shows how a run went.
+
+The schedule stays as it is, unless you pass --set-back. Use that after you have corrected
+a clock that was ahead. The times that ran too early will then run again.`,
 		Args: cli.ExactArgs(1),
 		RunE: c.WithClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
 			v, err := cl.Trigger(cmd.Context(), args[0], opts)
@@ -32,7 +35,7 @@ as failed. mqbctl routes shows how a run went.`,
 			return c.Print(v, func(w io.Writer) { fmt.Fprintf(w, "%s: run %d is requested\n", cli.SafeText(v.Route), v.Run) })
 		}),
 	}
-	cmd.Flags().BoolVar(&opts.SetsBack, "set-back", false, "continue the schedule from now, after a clock was ahead; times that ran too early run again")
+	cmd.Flags().BoolVar(&opts.SetsBack, "set-back", false, "continue the schedule from now, even if later times have already run")
 
 	return cmd
 }
