@@ -286,26 +286,7 @@ func TestLostChangesAreAGapWithInstructions(t *testing.T) {
 			}
 
 			db.exec(t, "INSERT INTO t VALUES (1); FLUSH BINARY LOGS; INSERT INTO t VALUES (2); FLUSH BINARY LOGS; INSERT INTO t VALUES (3)")
-			logs, err := db.conn.QueryContext(t.Context(), "SHOW BINARY LOGS")
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			var last string
-			columns, _ := logs.Columns()
-			for logs.Next() {
-				values := make([]any, len(columns))
-				values[0] = &last
-				for i := range values[1:] {
-					values[i+1] = new(any)
-				}
-
-				if err := logs.Scan(values...); err != nil {
-					t.Fatal(err)
-				}
-			}
-
-			db.exec(t, "PURGE BINARY LOGS TO '"+last+"'")
+			db.purgeLogs(t)
 			wantGap("purged logs", "has deleted changes that were not read yet")
 
 			position = startPosition(t, source)
@@ -321,6 +302,31 @@ func TestLostChangesAreAGapWithInstructions(t *testing.T) {
 			wantGap("another history", "it has another history")
 		})
 	}
+}
+
+// purgeLogs deletes all binary logs but the current one. PURGE succeeds without deleting a log that
+// the thread of a closed reader still holds, or that MariaDB's checkpoint hasn't passed yet.
+func (db *database) purgeLogs(t *testing.T) {
+	t.Helper()
+	harness.Eventually(t, 20*time.Second, func() error {
+		db.exec(t, "PURGE BINARY LOGS BEFORE NOW() + INTERVAL 1 DAY")
+		logs, err := db.conn.QueryContext(t.Context(), "SHOW BINARY LOGS")
+		if err != nil {
+			return err
+		}
+		defer logs.Close()
+
+		kept := 0
+		for logs.Next() {
+			kept++
+		}
+
+		if kept > 1 {
+			return fmt.Errorf("the server keeps %d logs", kept)
+		}
+
+		return logs.Err()
+	})
 }
 
 //tier:soak
