@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -56,9 +57,9 @@ func committedRecords(t *testing.T, kafka *harness.KafkaBroker, topic string, co
 	return all
 }
 
-func expectRestored(t *testing.T, kafka *harness.KafkaBroker, source, target string) {
+func expectRestored(t *testing.T, kafka *harness.KafkaBroker, source, target string, count int) {
 	t.Helper()
-	if got, want := committedRecords(t, kafka, target, backupRecords), committedRecords(t, kafka, source, backupRecords); !reflect.DeepEqual(got, want) {
+	if got, want := committedRecords(t, kafka, target, count), committedRecords(t, kafka, source, count); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s has\n%.2000s\nbut its source has\n%.2000s", target, fmt.Sprint(got), fmt.Sprint(want))
 	}
 }
@@ -74,12 +75,25 @@ func TestBackupAndRestoreThroughKillsKeepEachRecordInOrder(t *testing.T) {
 	t.Parallel()
 	dir, kafka, store := t.TempDir(), harness.Kafka(t), harness.S3(t)
 	source, target := kafka.Topic(t, backupPartitions), kafka.Topic(t, backupPartitions)
-	fillForBackup(t, kafka, source, time.Now().Add(-time.Hour))
-
 	bucket := fmt.Sprintf("object_store: {url: %q, compression: zstd}", store.URL(store.NewBucket(t)+"/b"))
-	runWithKills(t, "part.intent-committed", backupRoute(t, dir, "backup", fmt.Sprintf("kafka: {url: %q, topic: %s, group_id: %[2]s}", kafka.Addr, source), bucket), nil)
-	runWithKills(t, "tx.committed", backupRoute(t, dir, "restore", bucket, fmt.Sprintf("kafka: {url: %q, topic: %s, transactions: true}", kafka.Addr, target)), nil)
-	expectRestored(t, kafka, source, target)
+	backup := backupRoute(t, dir, "backup", fmt.Sprintf("kafka: {url: %q, topic: %s, group_id: %[2]s}", kafka.Addr, source), bucket)
+	restore := backupRoute(t, dir, "restore", bucket, fmt.Sprintf("kafka: {url: %q, topic: %s, transactions: true}", kafka.Addr, target))
+
+	// One commit may take all records, so each kill is followed by new ones.
+	count := 0
+	fill := func() {
+		fillForBackup(t, kafka, source, time.Now().Add(-time.Hour))
+		count += backupRecords
+	}
+
+	fill()
+	runWithKills(t, "part.intent-committed", backup, func(int) { fill() })
+	runWithKills(t, "tx.committed", restore, func(int) {
+		fill()
+		_, err := fleet.Run(t.Context(), filepath.Join(fleettest.Build(t, ""), "mqbctl"), backup...)
+		fleettest.Must(t, err)
+	})
+	expectRestored(t, kafka, source, target, count)
 }
 
 func TestEachTopicIsBackedUpInItsFolderAndRestored(t *testing.T) {
@@ -96,12 +110,12 @@ func TestEachTopicIsBackedUpInItsFolderAndRestored(t *testing.T) {
 	}
 
 	runCopy(t, dir, restore...)
-	expectRestored(t, kafka, first, first+".new")
-	expectRestored(t, kafka, second, second+".new")
+	expectRestored(t, kafka, first, first+".new", backupRecords)
+	expectRestored(t, kafka, second, second+".new", backupRecords)
 
 	third := kafka.Topic(t, backupPartitions)
 	runCopy(t, dir, dir+"/b/topic="+second+"/*?format=normal", broker+third, "--faithful")
-	expectRestored(t, kafka, second, third)
+	expectRestored(t, kafka, second, third, backupRecords)
 }
 
 func TestEnvelopesSayOnceThatTheyDropKeys(t *testing.T) {
