@@ -3,6 +3,7 @@
 package differential
 
 import (
+	"cmp"
 	"encoding/json"
 	"os"
 	"os/exec"
@@ -19,6 +20,14 @@ import (
 var withTextArithmetic = map[string]string{
 	"expression: on_error pass_through": `{"a":10}` + "\n" + `{"a":300}` + "\n" + `{"a":14}` + "\n",
 	"expression: a variable":            `{"x":10,"y":11}` + "\n" + `{"x":300,"y":301}` + "\n" + `{"x":14,"y":15}` + "\n",
+}
+
+// withOtherSpellings has the results of the routes with paths that find nothing in mq-bridge. mqb then tries its other spellings.
+var withOtherSpellings = map[string]string{
+	"mapping: places are not names":           `{"a":1,"b":2,"c":3,"d":4,"e":5,"f":1}` + "\n" + `{"a":6,"f":6}` + "\n",
+	"mapping: numbers as names and as places": `{"a":{"x":1},"b":{"x":1},"c":5,"e":1,"f":2,"g":7}` + "\n",
+	"expression: a dollar is null": `{"a":null,"b":"1","c":5,"d":{"e":1}}` + "\n" + `{"a":null,"b":"2","c":5,"d":{"e":1}}` + "\n" +
+		`{"a":null,"b":"x","c":5,"d":{"e":1}}` + "\n",
 }
 
 // withPostgresCells changes the recorded csv: mqb writes null as an empty cell, and an empty text as "".
@@ -41,10 +50,7 @@ func TestRoutesDoWhatTheyDoInMQBridge(t *testing.T) {
 
 	dirs := t.TempDir() // names of subtests can contain characters that need quotes in YAML
 	for i, c := range cases {
-		if out, differs := withTextArithmetic[c.Name]; differs {
-			c.Out = out
-		}
-
+		c.Out = cmp.Or(withTextArithmetic[c.Name], withOtherSpellings[c.Name], c.Out)
 		if strings.HasPrefix(c.Name, "csv output, ") {
 			c.Out = withPostgresCells.Replace(c.Out)
 		}
