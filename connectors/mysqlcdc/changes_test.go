@@ -364,7 +364,7 @@ func TestCheckNamesTheProblemAndItsRemedy(t *testing.T) {
 	}
 
 	silent := newDatabase(t, harness.StartMySQL(t, "--skip-log-bin"), "CREATE TABLE t (n int PRIMARY KEY)")
-	if err := silent.newSource(t, "").Check(t.Context()); err == nil || !strings.Contains(err.Error(), "start the server with log_bin") {
+	if err := silent.newSource(t, "").Check(t.Context()); err == nil || !strings.Contains(err.Error(), "restart the server with the option log_bin") {
 		t.Errorf("without a binary log: %v", err)
 	}
 }
