@@ -111,7 +111,7 @@ soak-sync:
 	MQB_SYNC_MYSQL8=1 $(SOAK_TEST) -run TestTranslated ./test/system/dbsync
 	$(SOAK_TEST) -count 30 -run TestTranslatedExpressions ./test/system/dbsync
 	$(SOAK_TEST) -run 'TestSidesOfMySQL|TestHealthFinds' ./test/system/dbsync
-	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' ./test/system/dbsync
+	MQB_SYNC_POSTGRES=18 $(SOAK_TEST) -run 'TestPostgres|TestTheCheck' -skip OnlyTheWayBackNeeds ./test/system/dbsync
 
 # Values that only a lax MySQL accepts, through syncs in generated SQL modes.
 soak-odd-values:

@@ -13,15 +13,19 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// newPostgresPair returns a sync between two new databases. The source has run the statements. make soak sets
-// the variable to another major version.
-func newPostgresPair(t *testing.T, statements string) *pair {
+// serverOfPairs returns the server of newPostgresPair. make soak sets the variable to another major version.
+func serverOfPairs(t *testing.T) *harness.PostgresServer {
 	major, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_SYNC_POSTGRES"), "0"))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	server := harness.PostgresVersion(t, major)
+	return harness.PostgresVersion(t, major)
+}
+
+// newPostgresPair returns a sync between two new databases. The source has run the statements.
+func newPostgresPair(t *testing.T, statements string) *pair {
+	server := serverOfPairs(t)
 	p := newPair(t, server.NewDatabase(t), server.NewDatabase(t))
 	p.inSource(statements)
 	return p

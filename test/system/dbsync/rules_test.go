@@ -26,7 +26,7 @@ func (p *pair) setRules(masks string, where ...string) {
 // wantNoSecret searches the log, and a dump of a PostgreSQL target.
 func (p *pair) wantNoSecret() {
 	p.t.Helper()
-	p.wantNoSecretIn(harness.Postgres(p.t))
+	p.wantNoSecretIn(serverOfPairs(p.t))
 }
 
 func (p *pair) wantNoSecretIn(target *harness.PostgresServer) {
