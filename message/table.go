@@ -21,6 +21,9 @@ type Table struct {
 	Rest *Column
 	// FullBefore means that changes report the old values of all columns, not only those of the key.
 	FullBefore bool
+	// HasImmediateKey means that two rows never have the same key, not even within a statement. Only the table of an
+	// input has it (see Source), and false may mean that it is unknown.
+	HasImmediateKey bool
 	// IsPartition means that the table holds only a part of the rows of a larger table.
 	IsPartition bool
 

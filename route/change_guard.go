@@ -21,7 +21,23 @@ func (s *Spec) RemovalsOf(output OutputLeg) *removal.Output {
 
 	leg := legs[at]
 
-	return &removal.Output{SelectsRows: leg.firstSelector() >= 0, GetsRemovals: leg.firstRemover() >= 0, Guard: leg.guard(legs), Keeps: leg.steps.keeps}
+	return &removal.Output{
+		SelectsRows: leg.firstSelector() >= 0, GetsRemovals: leg.firstRemover() >= 0, Guard: leg.guard(legs), Keeps: leg.steps.keeps, KeyFields: leg.keyFields(),
+	}
+}
+
+// keyFields returns removal.Output.KeyFields.
+func (l changeLeg) keyFields() []string {
+	if l.target == nil {
+		return nil
+	}
+
+	key := l.steps.trace(l.target.Key...)
+	if key.IsOpen || key.Varies || key.HasMetadata {
+		return nil
+	}
+
+	return key.Fields
 }
 
 // guard returns the tests that all rows of the leg pass, with the names that the fields have in the output.

@@ -338,9 +338,32 @@ func (r *Reader) readUpdate(row message.Row) error {
 		}
 	}
 
-	// Without the whole old row, the key is a replica identity. Like all unique indexes of MySQL, that is checked at once.
-	r.edit.MaySwap = r.edit.OldKey != nil && table.FullBefore && (table.System != message.SystemMySQL || !r.hasSourceKey(table))
+	r.edit.MaySwap = r.edit.OldKey != nil && r.allowsSwaps(table)
 	return nil
+}
+
+// allowsSwaps reports whether two rows of the source may have the same key of the output for a moment.
+func (r *Reader) allowsSwaps(table *message.Table) bool {
+	// Without the whole old row, the key is a replica identity. Like all unique indexes of MySQL, that is checked at once.
+	isImmediate := table.System == message.SystemMySQL || table.Source().HasImmediateKey
+
+	return table.FullBefore && (!isImmediate || !r.hasSourceKey(table) && !r.isMadeOfKey(table.Source()))
+}
+
+// isMadeOfKey reports whether steps make the output's key of the whole key of a source, and of no other column.
+func (r *Reader) isMadeOfKey(source *message.Table) bool {
+	if r.limits == nil || len(source.Key) == 0 {
+		return false
+	}
+
+	for c := range source.Columns {
+		isUsed := slices.ContainsFunc(r.limits.KeyFields, func(field string) bool { return SameName(field, source.Columns[c].Name) })
+		if isUsed != slices.Contains(source.Key, c) {
+			return false
+		}
+	}
+
+	return true
 }
 
 // hasSourceKey reports whether the output's key includes the whole key of the source.

@@ -119,6 +119,9 @@ func (r *reader) describeRelation(ctx context.Context, conn *pgx.Conn, relation 
 
 	relation.describe(columns, catalog, r.spec.MayKeepLineBreaks())
 
+	// A key that is younger than the change says nothing about it. Without whole old rows, nobody asks.
+	relation.description.HasImmediateKey = relation.isFull && catalog.KeyWriter != 0 && int32(r.transaction.number-catalog.KeyWriter) > 0
+
 	// The server sends a table again after each VACUUM. Outputs plan once for each description.
 	if known := r.descriptions[relation.oid]; known != nil && isSameTable(known, relation.description) {
 		relation.description = known
@@ -130,7 +133,7 @@ func (r *reader) describeRelation(ctx context.Context, conn *pgx.Conn, relation 
 
 func isSameTable(a, b *message.Table) bool {
 	return a.Schema == b.Schema && a.Name == b.Name && a.FullBefore == b.FullBefore && a.IsPartition == b.IsPartition &&
-		slices.Equal(a.Key, b.Key) && reflect.DeepEqual(a.Columns, b.Columns)
+		a.HasImmediateKey == b.HasImmediateKey && slices.Equal(a.Key, b.Key) && reflect.DeepEqual(a.Columns, b.Columns)
 }
 
 // describe completes the relation. The catalog may be newer than the changes, so it only adds what

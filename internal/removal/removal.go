@@ -43,8 +43,10 @@ type Output struct {
 	Guard                     Guard
 	// Keeps reports whether a field of the input arrives with its name and its value. hasColumn means that
 	// it is still described in message.Row. Keeps may be nil.
-	Keeps   func(field string, hasColumn bool) bool
-	Capture Capture
+	Keeps func(field string, hasColumn bool) bool
+	// KeyFields has the fields of the input that the output's key may be made of. It is nil if anything else may count.
+	KeyFields []string
+	Capture   Capture
 }
 
 // Capture says how the table of an output relates to the input. Its zero value means that they are unrelated.

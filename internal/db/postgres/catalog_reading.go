@@ -12,6 +12,8 @@ type Reading struct {
 	QuotedName string
 	// Key is the index of the replica identity, or else the primary key, even a deferrable one.
 	Key []KeyColumn
+	// KeyWriter is the last transaction that has defined the primary key. It is 0 if that is missing or deferrable.
+	KeyWriter uint32
 	// IsPart means that the table is a partition or an heir, or has heirs.
 	IsPart bool
 	// HasKeyedPartition means that a partition logs only its old key, whatever the table's setting is.
@@ -37,6 +39,7 @@ const HidesRowsSQL = `(row_security_active(c.oid) AND NOT (
 const readingSQL = `SELECT format('%I.%I', n.nspname, c.relname) AS quotedname, ` + HidesRowsSQL + ` AS hidesrows,
 		EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid OR inhparent = c.oid AND c.relkind = 'r') AS ispart,
 		c.relkind = 'p' AND EXISTS (SELECT FROM pg_partition_tree(c.oid) JOIN pg_class leaf ON leaf.oid = relid WHERE isleaf AND leaf.relreplident <> 'f') AS haskeyedpartition,
+		(SELECT xmin::text::int8 FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate) AS keywriter,
 		(SELECT json_agg(json_build_object('name', attname, 'collation', attcollation::int8, 'operatorschema', opcnamespace::regnamespace::text) ORDER BY k)
 			FROM (SELECT * FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident AND c.relreplident = 'i') ORDER BY indisreplident DESC LIMIT 1) i
 			CROSS JOIN generate_series(0, i.indnkeyatts - 1) k
