@@ -16,9 +16,8 @@ type lawRoute struct {
 	route string
 	// capture reads the source. If it writes a file in place of a topic, apply reads that.
 	capture, apply settings
-	// operation is the metadata with the operation. isRelayed means that only this tells it.
+	// operation is the metadata with the operation.
 	operation string
-	isRelayed bool
 	replicas  []*replica
 	// isExplained means that explain names a condition for the right rows.
 	isExplained bool

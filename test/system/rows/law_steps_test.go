@@ -34,6 +34,8 @@ type view struct {
 	names      int
 	// isCareful avoids what needs whole rows. Otherwise most routes of some tables would only stop.
 	isCareful bool
+	// isRelayed means that only metadata tells the operation. A mapping then can't clear a field that has left its JSON.
+	isRelayed bool
 }
 
 func (v *view) query(more ...string) string {
@@ -222,7 +224,7 @@ func (v *view) mapping() settings {
 	for i := range v.fields {
 		f := &v.fields[i]
 		path := f.name
-		if f.kind == kindJSON && v.oneIn(2) {
+		if f.kind == kindJSON && v.oneIn(2) && !v.isRelayed {
 			path, f.sql, f.kind, f.isNullable = path+".city", "("+f.sql+" ->> 'city')", kindText, true
 		}
 

@@ -194,6 +194,7 @@ func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 	// The copy has whole rows, so nothing excuses a failure there.
 	isExcused := last != start && r.isExplained
 	hasStopped := strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "REPLICA IDENTITY FULL")
+	hasLostKey := r.isRelayed && strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "which is the value of both")
 	hasLogged := failure == "" && last.hasWarned(r.route, recordWarnings...)
 
 	switch {
@@ -203,7 +204,7 @@ func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 		return endsStopped
 	case isExcused && start.announces(r.route) && hasLogged:
 		return endsWarned
-	case isExcused && r.apply != nil && (hasStopped && r.source == postgresSystem && !r.logsOldRows || hasLogged):
+	case isExcused && r.apply != nil && (hasStopped && r.source == postgresSystem && !r.logsOldRows || hasLogged || hasLostKey):
 		return endsExplained
 	}
 
