@@ -90,6 +90,10 @@ func (r *reader) findRelation(ctx context.Context, oid uint32) (*relation, error
 			return err
 		}
 
+		if int32(r.transaction.number-catalog.KeyWriter) <= 0 {
+			catalog.KeyWriter = 0 // a key that is younger than the change says nothing about it
+		}
+
 		return r.describeRelation(ctx, conn, relation, catalog)
 	})
 	return relation, r.wrapError("describe table "+string(relation.table), err)
@@ -118,9 +122,6 @@ func (r *reader) describeRelation(ctx context.Context, conn *pgx.Conn, relation 
 	}
 
 	relation.describe(columns, catalog, r.spec.MayKeepLineBreaks())
-
-	// A key that is younger than the change says nothing about it. Without whole old rows, nobody asks.
-	relation.description.HasImmediateKey = relation.isFull && catalog.KeyWriter != 0 && int32(r.transaction.number-catalog.KeyWriter) > 0
 
 	// The server sends a table again after each VACUUM. Outputs plan once for each description.
 	if known := r.descriptions[relation.oid]; known != nil && isSameTable(known, relation.description) {
@@ -157,7 +158,7 @@ func (t *relation) describe(columns []message.Column, catalog *catalogTable, kee
 	t.keyNames = changes.NameKeyColumns(lists.Map(t.key, func(i int) string { return t.columns[i].Name }))
 	t.description = &message.Table{
 		System: message.SystemPostgres, Schema: string(t.schema), Name: string(t.table), Columns: columns,
-		FullBefore: t.isFull && !catalog.HasKeyedPartition, IsPartition: catalog.IsPart,
+		FullBefore: t.isFull && !catalog.HasKeyedPartition, IsPartition: catalog.IsPart, HasImmediateKey: t.isFull && catalog.KeyWriter != 0,
 	}
 
 	// A part of a key identifies no row. The rest is generated, or not in the publication.
