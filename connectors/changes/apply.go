@@ -344,14 +344,17 @@ func (r *Reader) readUpdate(row message.Row) error {
 
 // allowsSwaps reports whether two rows of the source may have the same key of the output for a moment.
 func (r *Reader) allowsSwaps(table *message.Table) bool {
-	// Without the whole old row, the key is a replica identity. Like all unique indexes of MySQL, that is checked at once.
-	isImmediate := table.System == message.SystemMySQL || table.Source().HasImmediateKey
+	if !table.FullBefore {
+		return false // the key is a replica identity, which is checked at once
+	}
 
-	return table.FullBefore && (!isImmediate || !r.hasSourceKey(table) && !r.isMadeOfKey(table.Source()))
+	isImmediate := table.System == message.SystemMySQL || table.Source().HasImmediateKey // MySQL defers no check
+	followsSource := r.hasSourceKey(table) || r.hasDerivedKey(table.Source())
+	return !isImmediate || !followsSource
 }
 
-// isMadeOfKey reports whether steps make the output's key of the whole key of a source, and of no other column.
-func (r *Reader) isMadeOfKey(source *message.Table) bool {
+// hasDerivedKey reports whether the output's key is made from all key columns of the source, and from no other column.
+func (r *Reader) hasDerivedKey(source *message.Table) bool {
 	if r.limits == nil || len(source.Key) == 0 {
 		return false
 	}
