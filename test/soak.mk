@@ -105,6 +105,7 @@ soak-audit:
 	MQB_AUDIT_ROWS=1000000 MQB_AUDIT_LOAD=10m $(SOAK_TEST) -v -run TestTheAuditUnderLoad ./test/system/dbsync
 
 # sync from other versions of PostgreSQL and MySQL, and with generated indexes and expressions.
+# The test of the way back needs a source that is older than its target.
 soak-sync:
 	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/db/postgres/schema
 	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run TestMongoFinishKeeps ./test/system/dbsync
