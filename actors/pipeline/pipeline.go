@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -80,13 +81,8 @@ var errFinished = errors.New("pipeline: promises kept")
 // settleInterval is the shortest time between two calls of the source's Settle.
 const settleInterval = time.Second
 
-// PanicError is a panic in one of the loops of a run.
-type PanicError struct {
-	Value any
-	Stack []byte
-}
-
-func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
+// PanicError is a panic in one of the loops of a run, or in work that the run shares with others.
+type PanicError = panics.PanicError
 
 // item is passed between the loops. Exactly one of batch, endNumber and err is set.
 type item struct {

@@ -3,9 +3,10 @@ package combine
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
+
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // Group combines the calls that have the same key into rounds. A call joins the round that begins after it, so its
@@ -110,15 +111,11 @@ func (g *Group[K, In, Out]) take(key K) *round[In, Out] {
 	return next
 }
 
-// finish runs the round. No run supervises its goroutine, so a panic would end the process.
+// finish runs the round. A panic is the error of each caller.
 func (r *round[In, Out]) finish() {
 	defer close(r.done)
 	defer r.cancel()
-	defer func() {
-		if value := recover(); value != nil {
-			r.err = fmt.Errorf("panic: %v", value)
-		}
-	}()
+	defer panics.Recover(func(bug error) { r.err = bug })
 
 	r.out, r.err = r.run(r.ctx, r.inputs)
 }

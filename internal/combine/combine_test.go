@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 // server answers a round when the test lets it.
@@ -90,7 +92,7 @@ func TestARoundEndsOnlyWithItsLastCaller(t *testing.T) {
 func TestAPanicIsTheErrorOfItsRound(t *testing.T) {
 	var group Group[int, int, int]
 	_, err := group.Do(t.Context(), 0, 0, func(context.Context, []int) (int, error) { panic("broken") })
-	if err == nil || !strings.Contains(err.Error(), "broken") {
+	if fault.Classify(err) != fault.ClassBug || !strings.Contains(err.Error(), "broken") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -15,8 +15,8 @@ import (
 // own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
-	{"access", "auth", "cause", "cgroup", "codec", "combine", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "staleread", "testkit", "timetext", "version", "wait", "wording"},
-	{"fault", "message", "throttle"},
+	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "staleread", "testkit", "timetext", "version", "wait", "wording"},
+	{"combine", "fault", "message", "panics", "throttle"},
 	{"removal", "route", "sqllex"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},

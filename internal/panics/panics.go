@@ -1,0 +1,41 @@
+// Package panics turns a panic into an error, so that it ends the runs that depend on the work, and not the process.
+package panics
+
+import (
+	"fmt"
+	"runtime/debug"
+
+	"github.com/mqbridge/mqb/internal/fault"
+)
+
+// PanicError is a panic that has been recovered. Its value may quote a record, like the error of a connector
+// (invariant 14). The stack is for the log, so it isn't part of the text.
+type PanicError struct {
+	Value any
+	Stack []byte
+}
+
+func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
+
+// Recover stops a panic, and gives fail an error of class bug. It only works if it is deferred directly:
+//
+//	defer panics.Recover(fetcher.endReaders)
+//
+// A panic ends the process unless its own goroutine recovers it. So a goroutine that works for runs begins with
+// this line, and its fail ends those runs.
+func Recover(fail func(error)) {
+	if value := recover(); value != nil {
+		fail(&fault.Error{Class: fault.ClassBug, Err: &PanicError{Value: value, Stack: debug.Stack()}})
+	}
+}
+
+// Guard returns a function that calls work, and returns its panic as an error of class bug:
+//
+//	group.Go(panics.Guard(upload))
+func Guard(work func() error) func() error {
+	return func() (err error) {
+		defer Recover(func(bug error) { err = bug })
+
+		return work()
+	}
+}
