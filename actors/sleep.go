@@ -61,10 +61,12 @@ func (n *Node) requestSleep() {
 }
 
 // chooseSleepers returns the idle partitions whose input is gone, followed by those that exceed maxAwake.
+// Routes share these places evenly. Each keeps at least one, because a sleeper has no metrics.
 func chooseSleepers(views []*partitionView, keepAwake bool) (chosen []*partitionView) {
 	type candidate struct {
 		view *partitionView
 		idleState
+		rank int // counts the candidates of its route that were read later
 	}
 
 	var others []candidate
@@ -74,15 +76,24 @@ func chooseSleepers(views []*partitionView, keepAwake bool) (chosen []*partition
 		case state.stamp == idle.Gone:
 			chosen = append(chosen, view)
 		case !keepAwake:
-			others = append(others, candidate{view, state})
+			others = append(others, candidate{view: view, idleState: state})
 		}
 	}
 
 	slices.SortFunc(others, func(a, b candidate) int {
 		return cmp.Or(a.readAt.Compare(b.readAt), cmp.Compare(a.view.key.partition, b.view.key.partition))
 	})
+
+	counts := map[string]int{}
+	for i := range slices.Backward(others) {
+		route := others[i].view.key.route
+		others[i].rank = counts[route]
+		counts[route]++
+	}
+
+	slices.SortStableFunc(others, func(a, b candidate) int { return cmp.Compare(b.rank, a.rank) })
 	for _, other := range others[:max(0, len(others)-maxAwake)] {
-		if time.Since(other.grewAt) >= growthPause {
+		if other.rank > 0 && time.Since(other.grewAt) >= growthPause {
 			chosen = append(chosen, other.view)
 		}
 	}

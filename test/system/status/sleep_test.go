@@ -601,3 +601,39 @@ func TestFilesThatVanishDuringAChangeLeaveNoHistory(t *testing.T) {
 		}
 	})
 }
+
+func TestAQuietRouteStaysAwakeBesideAnotherRoutesFiles(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		quiet := &folder{world: f.world, dir: f.t.TempDir()}
+		quiet.addLines(0, 2)
+		f.start("a")
+		f.applyRoute("quiet", fmt.Sprintf(`input: {file: {path: "%s/*.txt", format: raw}}, output: {database: {}}`, quiet.dir))
+		f.applyFiles("", "")
+		f.pass(12 * time.Second)
+
+		f.addLines(0, awake+12)
+		f.pass(12 * time.Second)
+		if owners := f.countKeys(f.keys.Owners("quiet")); owners != 2 {
+			f.t.Errorf("%d of the 2 quiet files are awake", owners)
+		}
+
+		f.wantAwake(awake - 2)
+	})
+}
+
+func TestEachRouteKeepsAFileAwake(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		f.addLines(0, awake+2)
+		f.start("a")
+		for number := range awake + 2 {
+			f.applyRoute(fmt.Sprint("r", number), fmt.Sprintf(`input: {file: {path: %q, format: raw}}, output: {database: {}}`, f.path(number)))
+		}
+
+		f.pass(12 * time.Second)
+		for number := range awake + 2 {
+			if f.countKeys(f.keys.Owners(fmt.Sprint("r", number))) != 1 {
+				f.t.Errorf("route %d has no partition that is awake", number)
+			}
+		}
+	})
+}
