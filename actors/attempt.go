@@ -51,10 +51,10 @@ type attempt struct {
 	previousEnd string
 	retry       retryState
 
-	drain           wait.Lifetime // ends to request a soft stop
-	pipelineStarted atomic.Bool   // the pipeline runs, and handles drain itself
-	wantsSleep      atomic.Bool   // the drain is for that
-	onlySleeps      bool          // the last run has ended with its input, and no new one begins
+	// drain ends with softStop. The first reason stays, and is errSleep if the partition should sleep.
+	drain           wait.Lifetime
+	softStop        context.CancelCauseFunc
+	pipelineStarted atomic.Bool // the pipeline runs, and handles drain itself
 
 	acquireSent     bool         // an acquire request was sent
 	owned           *lease.Owned // set once acquired
@@ -102,26 +102,23 @@ func (o *outcome) isFailure() bool {
 	return !isNotAssigned(o.err)
 }
 
-func (a *attempt) softStop() { a.drain.End() }
-
 func (a *attempt) draining() bool {
 	return a.drain.Err() != nil
 }
 
-// runToEnd runs the attempt, settles the ownership and returns the outcome.
-func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
+// runAlone calls work as soon as the partition has no other attempt.
+func (a *attempt) runAlone(ctx context.Context, work func(*attempt, context.Context) outcome) outcome {
 	leave, ok := a.node.enterPartition(ctx, a.view.key, a.drain.Done())
 	if !ok {
 		return outcome{class: connectors.ClassStopped, err: context.Canceled, keyKept: a.maybeOwned}
 	}
 
 	defer leave()
-	if a.onlySleeps {
-		out = outcome{class: connectors.ClassStopped, inputEnded: true, keyKept: true}
-		a.sleepIfIdle(ctx, &out)
-		return out
-	}
+	return work(a, ctx)
+}
 
+// runToEnd runs the attempt, settles the ownership and returns the outcome.
+func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	a.view.input.Store(nil)
 	out.secrets = a.route.Spec.SecretsVersion()
 	func() {
@@ -334,7 +331,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) error 
 	a.hasClaimed = true
 	err = a.openAndRun(ctx, opening, c, started, out)
 	a.reportBlocker(ctx, c.rt, err)
-	if err == nil && a.wantsSleep.Load() {
+	if err == nil && a.drainsForSleep() {
 		a.holdRuntime(ctx)
 	}
 

@@ -12,6 +12,28 @@
 //
 // The package is part of mqb's engine. To run routes in a program, use the package mqb.
 //
+// # States of a partition
+//
+// The actor of a partition is in one of eight states. An attempt runs in those with capitals.
+//
+//	              retry, change                idle
+//	waiting ───────────────────────▶ RUNNING ─────────▶ FALLING ASLEEP ◀──┐
+//	   ▲                             │ │ │ ▲              │   │           │ idle
+//	   └─────────── failure ─────────┘ │ │ │              │   │ stored    │
+//	                                   │ │ │ ended        │   ▼           │
+//	   ┌──────── end of input ─────────┘ │ │       change │ asleep        │
+//	   │                          change ▼ │              │               │
+//	   │                             RESTARTING ◀─────────┘               │
+//	   ▼                                                                  │
+//	  done ───────────────────────────────────────────────────────────────┘
+//
+//	done ── change, lost lease ──▶ RUNNING ◀── listed again ── asleep
+//
+//	any with an attempt ── stop ──▶ STOPPING ── ended ──▶ leaving ◀── stop ── any other
+//
+// An attempt may end otherwise than it was asked to. Unless the actor is stopping, a stored sleep always
+// leads to asleep. An attempt that fails to store one leads to waiting or done.
+//
 // # Several outputs
 //
 // Each output (leg) has its own record, and the route's record has the position of the slowest leg. Reading

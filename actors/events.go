@@ -102,7 +102,7 @@ func (a *attempt) describeEnd(out *outcome) string {
 			return "done: the input ended"
 		case out.sleptAt != 0:
 			return endAsleep
-		case a.wantsSleep.Load():
+		case a.drainsForSleep():
 			return "released: the input changed before the partition could sleep"
 		case out.promisesKept:
 			return "released: the parts of an older generation are finished"

@@ -38,6 +38,29 @@ type (
 	}
 )
 
+// partitionState says what the actor of a partition waits for. The package comment has the diagram.
+// The lease.State in the status is for people, and also shows the steps of an attempt.
+type partitionState int
+
+const (
+	// No attempt runs in these states.
+	stateWaiting partitionState = iota // for its start, or for the end of a back-off or quarantine
+	stateDone                          // the input has ended, and the partition keeps its owner
+	stateAsleep                        // the sleep is stored, and the partition has no owner
+	stateLeaving                       // the actor releases the partition and ends
+
+	// An attempt runs in these. All but the first have asked it to drain, and say what follows.
+	stateRunning
+	stateRestarting
+	stateFallingAsleep
+	stateStopping
+)
+
+func (s partitionState) hasAttempt() bool { return s >= stateRunning }
+
+// isResting reports whether the partition stays on this node without an attempt.
+func (s partitionState) isResting() bool { return s < stateLeaving }
+
 // partitionActor supervises one partition. It runs one attempt at a time and restarts it
 // after failures, first with back-off, then from quarantine. It stops an attempt softly
 // first, then cancels it.
@@ -50,23 +73,21 @@ type partitionActor struct {
 	log    *slog.Logger
 	view   *partitionView
 
+	state     partitionState
 	run       runState
 	failures  failureState
 	carryover connectors.Carryover
-	stopping  bool
 	wakeup    int // number of the awaited retryDue; earlier ones are stale
 }
 
 // runState describes the current attempt, or what the last one left.
 type runState struct {
-	attempt     *attempt           // nil if none is running
+	attempt     *attempt           // nil unless the state has one
 	cancel      context.CancelFunc // ends the current work
-	restart     bool               // start the new generation after this attempt
 	keyHeld     bool               // the owner key may be ours, although no attempt is running
-	inputEnded  bool
-	sleptAt     int64  // see outcome
-	previousEnd string // how the last run ended, for the history
-	outdated    bool   // the route changed during the last attempt, which may fix its error
+	sleptAt     int64              // the revision at which stateAsleep began
+	previousEnd string             // how the last run ended, for the history
+	outdated    bool               // the route changed during the last attempt, which may fix its error
 	retry       retryState
 }
 
@@ -103,37 +124,38 @@ func (a *partitionActor) receive(self pid, msg any) {
 			a.handleEnd(msg.outcome)
 		}
 	case retryDue:
-		if msg.wakeup == a.wakeup && a.run.attempt == nil && !a.stopping {
+		if msg.wakeup == a.wakeup && a.state.isResting() {
 			a.startAttempt()
 		}
 	case stopOverdue:
-		if msg.attempt == a.run.attempt && a.run.attempt != nil {
+		if msg.attempt == a.run.attempt {
 			a.cancelOverdue(msg)
 		}
 	}
 
-	if a.run.attempt == nil && !a.stopping {
+	if a.state.isResting() {
 		a.view.setRouteRevision(a.route.Rev)
 	}
 }
 
-func (a *partitionActor) startAttempt() { a.launchAttempt(false) }
+func (a *partitionActor) startAttempt() { a.launchAttempt(stateRunning, (*attempt).runToEnd) }
 
-func (a *partitionActor) launchAttempt(onlySleeps bool) {
+// launchAttempt runs work in the goroutine of a new attempt.
+func (a *partitionActor) launchAttempt(state partitionState, work func(*attempt, context.Context) outcome) {
 	a.wakeup++
-	a.run.inputEnded, a.run.sleptAt = false, 0
 	a.view.setRouteRevision(0)
+
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
-		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry,
-		drain: wait.NewLifetime(), onlySleeps: onlySleeps}
-	at.wantsSleep.Store(onlySleeps)
+		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry}
+	drain, softStop := context.WithCancelCause(context.Background())
+	at.drain, at.softStop = wait.Lifetime{Context: drain}, softStop
+
 	ctx := a.newContext()
-	cancel := a.run.cancel
-	a.run.attempt = at
-	self := a.self
+	cancel, self := a.run.cancel, a.self
+	a.state, a.run.attempt = state, at
 	go func() {
 		cpu.ChargeTo(at.route.Name)
-		out := at.runToEnd(ctx)
+		out := at.runAlone(ctx, work)
 		cancel()
 		a.node.engine.send(self, attemptEnded{at, out})
 	}()
@@ -162,45 +184,43 @@ func (a *partitionActor) applyUpdate(msg updatePartition) {
 		a.run.retry = retryState{}
 	}
 
-	if a.stopping {
-		return
-	}
-
-	switch {
-	case a.run.sleptAt != 0:
+	switch a.state {
+	case stateRunning, stateRestarting, stateFallingAsleep:
+		if changed {
+			a.softStop(stateRestarting)
+		}
+	case stateWaiting, stateDone:
+		if changed || moved && a.state == stateWaiting {
+			a.failures.count, a.failures.since = 0, time.Time{}
+			a.startAttempt()
+		}
+	case stateAsleep:
 		a.wakeIfListed()
-	case changed && a.run.attempt != nil:
-		a.run.restart = true
-		a.softStop()
-	case a.run.attempt == nil && (changed || moved && !a.run.inputEnded):
-		a.failures.count, a.failures.since = 0, time.Time{}
-		a.startAttempt()
+	case stateStopping, stateLeaving:
 	}
 }
 
 func (a *partitionActor) requestStop() {
-	a.stopping = true
-	a.wakeup++ // ignore a pending retry
-	if a.run.attempt == nil {
+	if a.state.hasAttempt() {
+		a.softStop(stateStopping)
+	} else {
 		a.releaseAndExit()
-		return
 	}
-
-	a.softStop()
 }
 
 // softStop asks the attempt to drain. At the first deadline it is cancelled. At the second
 // one, the partition is shown as wedged.
-func (a *partitionActor) softStop() {
+func (a *partitionActor) softStop(next partitionState) {
 	if s := a.view.currentState(); s == lease.StateRunning || s == lease.StateDone {
 		a.view.setState(lease.StateDraining)
 	}
 
-	a.drainAttempt()
+	a.drainAttempt(next, nil)
 }
 
-func (a *partitionActor) drainAttempt() {
-	a.run.attempt.softStop()
+func (a *partitionActor) drainAttempt(next partitionState, reason error) {
+	a.state = next
+	a.run.attempt.softStop(reason)
 	attempt, e, self := a.run.attempt, a.node.engine, a.self
 	time.AfterFunc(a.node.cfg.Timing.Drain, func() { e.send(self, stopOverdue{attempt: attempt}) })
 }
@@ -230,21 +250,21 @@ func (a *partitionActor) handleEnd(out outcome) {
 
 	a.logEnd(out)
 	switch {
-	case a.stopping:
+	case a.state == stateStopping:
 		a.releaseAndExit()
 	case out.sleptAt != 0:
-		a.run.restart, a.run.sleptAt = false, out.sleptAt
+		a.state, a.run.sleptAt = stateAsleep, out.sleptAt
 		a.wakeIfListed()
-	case a.run.restart || out.promisesKept:
-		a.run.restart, a.run.retry = false, retryState{}
+	case a.state == stateRestarting || out.promisesKept:
+		a.run.retry = retryState{}
 		a.startAttempt()
 	case out.inputEnded:
-		a.run.inputEnded = true
+		a.state = stateDone
 		a.view.setState(lease.StateDone)
 		a.watchLease()
 	default:
-		a.handleFailure(out)
-		if a.run.attempt == nil {
+		a.state = stateWaiting
+		if a.handleFailure(out); a.state == stateWaiting {
 			ctx := a.newContext()
 			a.watchSecrets(ctx, out.secrets)
 			a.watchRepair(ctx, out)
@@ -414,6 +434,7 @@ func isNotAssigned(err error) bool {
 // answer and the lease is alive, it retries. Otherwise the key would block all other nodes
 // for as long as this one lives.
 func (a *partitionActor) releaseAndExit() {
+	a.state = stateLeaving
 	self, node, key := a.self, a.node, a.view.key
 	ctx := a.newContext()
 	cancel := a.run.cancel

@@ -3,10 +3,12 @@ package actors
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -118,19 +120,28 @@ func (v *partitionView) waitingNote() string {
 	return ""
 }
 
+// errSleep is the reason of a drain after which the partition should sleep.
+var errSleep = errors.New("the partition is idle")
+
+func (a *attempt) drainsForSleep() bool { return errors.Is(context.Cause(a.drain), errSleep) }
+
 // beginSleep drains the run. If that has ended with its input, another attempt only stores the sleep.
 func (a *partitionActor) beginSleep() {
-	if _, isIdle := a.view.idleState(); !isIdle || a.stopping {
-		return
+	switch _, isIdle := a.view.idleState(); {
+	case isIdle && a.state == stateRunning:
+		a.drainAttempt(stateFallingAsleep, errSleep)
+	case isIdle && a.state == stateDone:
+		a.launchAttempt(stateFallingAsleep, (*attempt).storeSleep)
 	}
+}
 
-	switch running := a.run.attempt; {
-	case running != nil && !running.draining():
-		running.wantsSleep.Store(true)
-		a.drainAttempt()
-	case running == nil && a.run.inputEnded:
-		a.launchAttempt(true)
-	}
+// storeSleep is the work of an attempt without a run.
+func (a *attempt) storeSleep(ctx context.Context) outcome {
+	a.softStop(errSleep)
+	out := outcome{class: connectors.ClassStopped, inputEnded: true, keyKept: true}
+	a.sleepIfIdle(ctx, &out)
+
+	return out
 }
 
 // wakeIfListed starts a sleeper whose partition was written again. Usually the actor is stopped before that.
@@ -182,7 +193,7 @@ func (a *attempt) sleepIfIdle(ctx context.Context, out *outcome) bool {
 	// A process that runs once may exit before the next choice of sleepers.
 	state, isIdle := a.view.idleState()
 	isGone := out.inputEnded && state.stamp == idle.Gone && cfg.MaySleep != nil && cfg.MaySleep()
-	if !isIdle || !a.wantsSleep.Load() && !isGone {
+	if !isIdle || !a.drainsForSleep() && !isGone {
 		return false
 	}
 

@@ -26,7 +26,7 @@ type partitionView struct {
 	input  atomic.Pointer[idleReader]     // of the last run; nil if it can't sleep
 	permit atomic.Pointer[outage.Permit]  // nil between runs
 
-	isAsleep  atomic.Bool
+	isAsleep  atomic.Bool // the coordinator may have a sleep that is newer than the last run
 	rounded   roundedValues
 	removals  atomic.Int64
 	isPartial atomic.Bool // see CausePartial
