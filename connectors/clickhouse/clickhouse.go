@@ -39,7 +39,7 @@ type Config struct {
 	OnInexact      string            `yaml:"on_inexact" enum:"fail|round" doc:"Output: what to do with a value that its column would change, such as 1.005 in Decimal(12, 2), or null in a column that is not Nullable and has no DEFAULT. fail applies on_error to the record. round stores the nearest value, or the type's default. Unset, only negligible digits are rounded."`
 	Compression    string            `yaml:"compression" default:"gzip" enum:"none|gzip" later:"lz4|zstd" doc:"How to compress what is sent and received."`
 	AsyncInsert    bool              `yaml:"async_insert" default:"false" doc:"Output: let the server collect small inserts before it writes them."`
-	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output, with async_insert: wait until the server has written the rows. Without it, a crash of the server loses rows, and bad rows aren't reported."`
+	WaitForAsync   bool              `yaml:"wait_for_async_insert" default:"true" doc:"Output: wait until the server has written asynchronous inserts, also those that the user's profile makes so. Without it, a crash of the server loses rows, and bad rows aren't reported."`
 	ConnectTimeout time.Duration     `yaml:"connect_timeout_ms" default:"10000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	RequestTimeout time.Duration     `yaml:"request_timeout_ms" min:"1ms" doc:"Timeout of one request. The default is 5 minutes for outputs, and an hour for inputs."`
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -62,6 +63,11 @@ func newClient(c *Config, spec *route.Spec, timeout time.Duration) (*client, err
 		Transport: connections.Transport, Address: target.String(), User: user, Password: password, Database: c.Database,
 		IsGzip: c.Compression == "gzip", Timeout: cmp.Or(c.RequestTimeout, timeout),
 	}}, nil
+}
+
+// guarded returns the client of one run, which adds safeguards to its requests.
+func (c *client) guarded(settings clickhouse.Safeguards, log *slog.Logger) *client {
+	return &client{Client: *c.Guarded(settings, log), config: c.config, spec: c.spec}
 }
 
 // Close implements connectors.Source and connectors.Sink.

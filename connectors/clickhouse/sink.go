@@ -89,7 +89,20 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 		return s.newFinder(claim)
 	}
 
-	return &writer{sink: s, claim: claim, identity: claim.Identity(), life: wait.NewLifetime()}, nil
+	safeguards := clickhouse.InsertSafeguards()
+	if !s.config.WaitForAsync {
+		delete(safeguards, clickhouse.WaitSetting)
+	}
+
+	if !s.config.WaitForAsync && !s.config.AsyncInsert {
+		claim.Log.Warn("with wait_for_async_insert: false, the user's profile decides whether ClickHouse confirms rows that it may still lose " +
+			"(remove the setting, or add async_insert: true)")
+	}
+
+	return &writer{
+		sink: s, claim: claim, identity: claim.Identity(), life: wait.NewLifetime(),
+		inserts: s.Guarded(safeguards, claim.Log), truncates: s.Guarded(clickhouse.ReadSafeguards(), claim.Log),
+	}, nil
 }
 
 // writer is a connectors.AheadWriter and a connectors.ConcurrentWriter.
@@ -106,6 +119,9 @@ type writer struct {
 	// tooLarge has the tokens of inserts that the present write has split. A retry must split them too,
 	// or it would repeat the parts that have arrived under another token.
 	tooLarge sync.Map
+
+	// inserts and truncates add their safeguards to a request.
+	inserts, truncates *clickhouse.Client
 
 	life wait.Lifetime
 }
@@ -220,15 +236,15 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 
 	if w.config.AsyncInsert {
 		parameters.Set("async_insert", "1")
-		parameters.Set("wait_for_async_insert", "0")
-		if w.config.WaitForAsync {
-			parameters.Set("wait_for_async_insert", "1")
+		parameters.Set(clickhouse.WaitSetting, "1") // also if the URL has another value
+		if !w.config.WaitForAsync {
+			parameters.Set(clickhouse.WaitSetting, "0")
 		}
 	}
 
 	clause, body := w.requestFor(r, i, j)
 	parameters.Set("query", "INSERT INTO "+w.config.tableName()+" "+clause)
-	err := clickhouse.Finish(w.Post(ctx, parameters, body))
+	err := clickhouse.Finish(w.inserts.Post(ctx, parameters, body))
 	switch {
 	case err == nil:
 		return nil

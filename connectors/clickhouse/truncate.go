@@ -62,7 +62,7 @@ func (w *writer) markOlderRows(ctx context.Context, table *target, version uint6
 
 	query := fmt.Sprintf("INSERT INTO %s (%s) SELECT %s FROM %[1]s FINAL WHERE %[4]s", w.config.tableName(), columns, strings.Join(names, ", "), condition)
 	parameters := url.Values{"query": {query}, "insert_distributed_sync": {"1"}, "max_partitions_per_insert_block": {"0"}}
-	if err := clickhouse.Finish(w.Post(ctx, parameters, nil)); err != nil {
+	if err := clickhouse.Finish(w.truncates.Post(ctx, parameters, nil)); err != nil {
 		return w.wrapError("mark all rows of "+w.config.Table+" as deleted", err)
 	}
 

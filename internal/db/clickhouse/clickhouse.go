@@ -27,10 +27,21 @@ type Client struct {
 	IsGzip bool
 	// Timeout bounds each request, unless it is 0.
 	Timeout time.Duration
+
+	guard *guard // see Guarded
 }
 
 // Post sends the statement in the parameter "query". body has the rows of an insert.
 func (c *Client) Post(ctx context.Context, parameters url.Values, body []byte) (io.ReadCloser, error) {
+	for {
+		c.guard.addTo(parameters)
+		if answer, err := c.postOnce(ctx, parameters, body); !c.guard.noteRefusal(err, parameters) {
+			return answer, err
+		}
+	}
+}
+
+func (c *Client) postOnce(ctx context.Context, parameters url.Values, body []byte) (io.ReadCloser, error) {
 	cancel := context.CancelFunc(func() {})
 	if c.Timeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)

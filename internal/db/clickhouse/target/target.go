@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"strings"
@@ -40,7 +41,7 @@ const (
 
 type target struct {
 	options  db.Options
-	client   clickhouse.Client
+	client   *clickhouse.Client
 	database string
 	// counter is shared by the sessions of a term, since several may write to one table.
 	counter   atomic.Uint64
@@ -76,7 +77,8 @@ func New(options db.Options) (db.Target, error) {
 		options:  options,
 		database: cmp.Or(strings.Trim(parsed.Path, "/"), "default"),
 		// All statements name their database. That of a request must exist, and this one always does.
-		client: clickhouse.Client{Transport: connections.Transport, Address: address.String(), User: parsed.User.Username(), Password: password, Database: "system"},
+		client: clickhouse.Client{Transport: connections.Transport, Address: address.String(), User: parsed.User.Username(), Password: password, Database: "system"}.
+			Guarded(clickhouse.ReadSafeguards(), cmp.Or(options.Log, slog.Default())),
 	}, nil
 }
 

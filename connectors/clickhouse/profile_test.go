@@ -1,0 +1,141 @@
+//go:build servers
+
+package clickhouse_test
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// profileFront gives each request the settings of a user's profile, since the server of the tests has no users.
+type profileFront struct {
+	*httptest.Server
+	lastInsert atomic.Pointer[url.Values]
+}
+
+// newProfileFront answers with refusal, which has a code and a text, if a request changes wait_for_async_insert.
+func newProfileFront(t *testing.T, server *harness.ClickHouseServer, profile, refusal string) *profileFront {
+	f, forward := new(profileFront), httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
+	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if code, text, ok := strings.Cut(refusal, " "); ok && r.URL.Query().Has("wait_for_async_insert") {
+			w.Header().Set("X-ClickHouse-Exception-Code", code)
+			http.Error(w, "Code: "+code+". DB::Exception: "+text, http.StatusInternalServerError)
+			return
+		}
+
+		settings, _ := url.ParseQuery(profile)
+		for name, values := range r.URL.Query() {
+			settings[name] = values
+		}
+
+		if strings.HasPrefix(settings.Get("query"), "INSERT") {
+			f.lastInsert.Store(&settings)
+		}
+
+		r.URL.RawQuery = settings.Encode()
+		forward.ServeHTTP(w, r)
+	}))
+	t.Cleanup(f.Close)
+
+	return f
+}
+
+func TestAnInsertWaitsWhateverTheProfileSays(t *testing.T) {
+	t.Parallel()
+	const refused = "refuses the setting wait_for_async_insert = 1"
+
+	server := harness.ClickHouse(t)
+	for name, test := range map[string]struct{ query, keys, refusal, wantWait, wantWarning string }{
+		"by default":           {wantWait: "1"},
+		"unless the key says":  {keys: "async_insert: true, wait_for_async_insert: false", wantWait: "0"},
+		"also the key alone":   {keys: "wait_for_async_insert: false", wantWait: "0", wantWarning: "the user's profile decides"},
+		"unless the URL says":  {query: "/?wait_for_async_insert=0", wantWait: "0"},
+		"a read-only profile":  {refusal: "164 Cannot modify 'wait_for_async_insert' setting in readonly mode. (READONLY)", wantWait: "0", wantWarning: refused},
+		"a constraint":         {keys: "async_insert: true", refusal: "452 Setting wait_for_async_insert should not be changed", wantWait: "0", wantWarning: refused},
+		"an unknown parameter": {refusal: "115 Unknown setting 'wait_for_async_insert'", wantWait: "0", wantWarning: refused},
+	} {
+		t.Run(name, func(t *testing.T) {
+			front, table := newProfileFront(t, server, "wait_for_async_insert=0", test.refusal), server.NewTable(t, "(id Int64) ENGINE = MergeTree ORDER BY id")
+			prepared, err := newSink(t, front.URL+test.query, table, test.keys).Prepare(t.Context(), connectors.Partition{ID: "p"})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			var log bytes.Buffer
+			writer, err := prepared.Open(t.Context(), connectors.Claim{Gate: func() error { return nil }, Log: slog.New(slog.NewTextHandler(&log, nil))})
+			for i := 0; i < 2 && err == nil; i++ {
+				err = writer.(connectors.PlainWriter).Write(t.Context(), batchOf(`{"id":1}`, `{"id":2}`), i, i+1)
+			}
+
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			warnings := strings.Count(log.String(), "\n")
+			if got := front.lastInsert.Load().Get("wait_for_async_insert"); got != test.wantWait || warnings != min(len(test.wantWarning), 1) || !strings.Contains(log.String(), test.wantWarning) {
+				t.Errorf("wait_for_async_insert is %s, and the log has %q", got, &log)
+			}
+		})
+	}
+}
+
+func TestAProfileCannotMakeAnInputSkipRows(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64) ENGINE = MergeTree ORDER BY tuple() SETTINGS index_granularity = 10")
+	server.Query(t, "INSERT INTO "+table+" SELECT 300 - number FROM numbers(300)")
+
+	for profile, want := range map[string]string{
+		"max_block_size=10&max_result_rows=50&result_overflow_mode=break":               `{"id":1}`,
+		"max_block_size=10&max_threads=1&max_rows_to_read=200&read_overflow_mode=break": "TOO_MANY_ROWS",
+		"max_block_size=10&max_threads=1&max_rows_to_sort=200&sort_overflow_mode=break": "TOO_MANY_ROWS",
+		"offset=5": `{"id":1}`,
+	} {
+		text := fmt.Sprintf("input: {clickhouse: {url: %q, table: %s, cursor_column: id}}\noutput: {null: {}}", newProfileFront(t, server, profile, "").URL, table)
+		spec, err := route.DecodeRoute("orders", text, builtin.Registry())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got := readFirst(t, spec); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", profile, got, want)
+		}
+	}
+}
+
+// readFirst returns the first row of an input, or its error.
+func readFirst(t *testing.T, spec *route.Spec) string {
+	source, err := builtin.Registry().Source(spec, connectors.Env{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+
+	reader, err := source.Open(t.Context(), connectors.Claim{Spec: spec, Epoch: 1, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		return err.Error()
+	}
+	defer reader.Close()
+
+	batch, err := reader.Read(t.Context())
+	if err != nil {
+		return err.Error()
+	}
+	defer batch.Release()
+
+	return string(batch.Payload(0))
+}
