@@ -95,6 +95,9 @@ func (c *DebeziumConfig) Validate(side route.Side) (errs []error) {
 	return errs
 }
 
+// SendsOldRows reports whether the step writes events, which have the old row in before.
+func (c *DebeziumConfig) SendsOldRows() bool { return c.side == route.Output }
+
 // ChangeTarget implements route.ChangeApplier. Events have the key of their table, so they need no other fields.
 func (c *DebeziumConfig) ChangeTarget() *route.ChangeTarget {
 	if c.side != route.Output {

@@ -20,6 +20,8 @@ type collection struct {
 	identity string
 	// collation is nil if texts are compared by their bytes.
 	collation bson.Raw
+	// hasPreImages means that the server keeps the old documents of changes.
+	hasPreImages bool
 }
 
 // Check implements connectors.Source.
@@ -132,6 +134,7 @@ func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, rec
 	if len(list) > 0 && list[0].Info.UUID.Data != nil {
 		found.identity = "mongodb:" + hex.EncodeToString(list[0].Info.UUID.Data)
 		found.collation, _ = list[0].Options.Lookup("collation").DocumentOK()
+		found.hasPreImages, _ = list[0].Options.Lookup("changeStreamPreAndPostImages", "enabled").BooleanOK()
 	}
 
 	switch {

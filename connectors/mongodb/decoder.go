@@ -20,6 +20,8 @@ type decoder struct {
 	// keepsOriginals: an output can store the types that JSON loses.
 	keepsOriginals bool
 	hasPreImages   bool
+	// onMissing is called for the first change that lacks its old document despite hasPreImages. It may be nil.
+	onMissing func()
 
 	original, oldDocument []byte
 }
@@ -79,6 +81,9 @@ func (d *decoder) describeChange(batch *message.Batch, change bson.Raw) {
 	if old := change.Lookup("fullDocumentBeforeChange"); old.Type == bson.TypeEmbeddedDocument {
 		d.oldDocument = appendJSON(d.oldDocument[:0], old)
 		batch.NoteOldDocument(d.oldDocument)
+	} else if op := batch.Row(batch.Len() - 1).Op; d.onMissing != nil && (op == message.OpUpdate || op == message.OpDelete) {
+		d.onMissing()
+		d.onMissing = nil
 	}
 }
 

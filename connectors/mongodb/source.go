@@ -142,6 +142,13 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return nil, err
 	}
 
+	r.warnOfOldDocuments(s.checkOldDocuments(found))
+	if found.hasPreImages {
+		r.decoder.onMissing = func() {
+			r.warnOfOldDocuments(s.oldDocumentWarnings("keep changeStreamPreAndPostImages enabled, and let old documents expire later"))
+		}
+	}
+
 	r.life = wait.NewLifetime()
 	r.fetcher = &fetcher{source: s, coll: coll, found: found, keys: keys, at: r.at, chunks: make(chan *chunk, 1)}
 	if r.at.isEnd() {

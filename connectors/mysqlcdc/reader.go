@@ -366,6 +366,7 @@ func (r *reader) addMetadata(batch *message.Batch, operation string, row, before
 
 	if before != nil && !table.isWhole(before) || operation == "delete" && !table.isWhole(row) {
 		change.Description = table.withoutBefore
+		r.warnOfOldRows(table)
 	}
 
 	r.Adder.AddMetadata(batch, *change)

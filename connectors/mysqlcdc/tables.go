@@ -25,6 +25,8 @@ type table struct {
 	keyColumns   []byte
 	// description is for whole rows, and withoutBefore for changes of which a session logged only the old key.
 	description, withoutBefore *message.Table
+	// lackedBefore means that there has been such a change.
+	lackedBefore bool
 }
 
 // newTable returns a table whose first columns have the given SQL types. The others are hidden.

@@ -10,6 +10,9 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // Warnings implements connectors.Warner.
@@ -165,4 +168,18 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 	}
 
 	return warnings, err
+}
+
+// warnOfOldRows follows a change without its old row. The server's binlog_row_image is FULL, but a session may have its own.
+func (r *reader) warnOfOldRows(t *table) {
+	if t.lackedBefore {
+		return
+	}
+
+	t.lackedBefore = true
+	columns := lists.Map(t.description.Columns, func(column message.Column) string { return column.Name })
+	r.OldRows.Warn(r.claim.Log, route.PartialTable{
+		Name: t.description.QualifiedName(), Columns: columns, Key: lists.Map(t.key, func(i int) string { return t.columns[i].Name }),
+		Fix: "set binlog_row_image = FULL in all sessions",
+	})
 }

@@ -60,6 +60,10 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) (added bool, 
 		err = r.checkSent(ctx, relation)
 	}
 
+	if err == nil && r.pending.Op != message.OpInsert {
+		err = r.checkOldRows(ctx, relation)
+	}
+
 	if err != nil {
 		return false, err
 	}

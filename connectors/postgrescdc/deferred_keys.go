@@ -7,16 +7,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// deferredKeysSQL names the first tables with a DEFERRABLE primary key. It has the parameters of partialTablesSQL.
+// deferredKeysSQL names the first tables with a DEFERRABLE primary key among the OIDs $1.
 const deferredKeysSQL = `SELECT coalesce(array_to_string((array_agg(indrelid::regclass::text ORDER BY indrelid))[1:10], ', '), '')
-	FROM pg_index WHERE indisprimary AND NOT indimmediate
-		AND ($3 OR indrelid = ANY ($1::int8[]::oid[]) OR indrelid IN (SELECT to_regclass(name)::oid FROM unnest($2::text[]) name))`
+	FROM pg_index WHERE indisprimary AND NOT indimmediate AND indrelid = ANY ($1::int8[]::oid[])`
 
 // checkDeferredKeys warns of tables in which two rows can have the same key for a moment. Outputs follow
 // a plain swap, but the delete that a filter, split_key_change or a Debezium event makes of it can hit the other row.
-func checkDeferredKeys(ctx context.Context, conn *pgx.Conn, selection []any) (warnings []string, err error) {
+func checkDeferredKeys(ctx context.Context, conn *pgx.Conn, oids []int64) (warnings []string, err error) {
 	var tables string
-	if err := conn.QueryRow(ctx, deferredKeysSQL, selection...).Scan(&tables); err != nil || tables == "" {
+	if err := conn.QueryRow(ctx, deferredKeysSQL, oids).Scan(&tables); err != nil || tables == "" {
 		return nil, err
 	}
 

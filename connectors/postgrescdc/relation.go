@@ -38,6 +38,8 @@ type relation struct {
 	enums     []sentEnum
 	isChecked bool
 
+	isOldRowChecked bool // see checkOldRows
+
 	quotedName string // with the schema, if changes are compared with copied rows
 }
 

@@ -134,7 +134,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	if err = reader.watchNow(ctx); err == nil {
-		err = reader.warnOfPartialTables(ctx, claim.Log)
+		err = reader.warnOfPartialTables(ctx)
 	}
 
 	if err == nil && !from.backfill.IsCopying() {

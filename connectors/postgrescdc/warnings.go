@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 const (
@@ -36,12 +39,13 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 		warn(dial.EncodingWarning + " (" + dial.EncodingRemedy + ")")
 	}
 
-	partial, err := s.checkPartialTables(ctx, conn)
+	oldRows := cdc.NewOldRows(s.spec)
+	partial, others, err := s.checkPartialTables(ctx, conn, oldRows)
 	if err != nil {
 		return nil, s.wrapError("check the replica identities", err)
 	}
 
-	for _, text := range partial {
+	for _, text := range append(slices.Concat(lists.Map(partial, oldRows.Warnings)...), others...) {
 		warn(text)
 	}
 

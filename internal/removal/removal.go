@@ -64,3 +64,8 @@ type FieldKeeper interface {
 	// FieldAfter returns the new name of a top-level field. ok is false if its value may change or go.
 	FieldAfter(name string) (after string, ok bool)
 }
+
+// OldRowSender is the config of a step that may put the old row of a change into its message.
+type OldRowSender interface {
+	SendsOldRows() bool
+}

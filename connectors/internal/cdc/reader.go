@@ -52,6 +52,7 @@ type Reader struct {
 	Pool       *message.Pool
 	Adder      *changes.Adder
 	KeyChanges KeyChanges
+	OldRows    *OldRows
 	// Life ends a Read. Reading is held during one.
 	Life    wait.Lifetime
 	Reading sync.Mutex
@@ -78,8 +79,8 @@ type Options struct {
 func NewReader(feed Feed, claim connectors.Claim, options Options) *Reader {
 	return &Reader{
 		Pool: message.NewPool(claim.Budget, changes.BatchBytes), Adder: changes.NewAdder(claim, options.Prefix), Life: wait.NewLifetime(),
-		KeyChanges: newKeyChanges(claim, options),
-		feed:       feed, options: options, exitOnEmpty: claim.Spec.ExitOnEmpty, hasBegun: !claim.Record.Position.IsZero(), lastBatch: time.Now(),
+		KeyChanges: newKeyChanges(claim, options), OldRows: NewOldRows(claim.Spec),
+		feed: feed, options: options, exitOnEmpty: claim.Spec.ExitOnEmpty, hasBegun: !claim.Record.Position.IsZero(), lastBatch: time.Now(),
 	}
 }
 
