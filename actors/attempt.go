@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/outage"
 	"github.com/mqbridge/mqb/internal/removal"
@@ -454,7 +455,7 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 	}
 
 	if rt.output == nil {
-		claim.Record = legs[0].claim.Record
+		claim.Record, claim.Removals.Displaced = legs[0].claim.Record, legs[0].claim.Removals.Displaced
 	}
 
 	next := claim.Record
@@ -470,6 +471,7 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 // openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
 func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
+	l.claim.Removals.Displaced = displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
 		return err

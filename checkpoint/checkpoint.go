@@ -132,6 +132,8 @@ type Record struct {
 	Counted int64 `json:"counted,omitempty"`
 	// Schema describes the types in the parts before Position, for formats such as Parquet.
 	Schema []byte `json:"schema,omitempty"`
+	// Displaced names the rows that have lost their key to another row, and whose own change comes after Position.
+	Displaced []byte `json:"displaced,omitempty"`
 	// WasSet means that an operator has set the position, and no run has started since. An output that
 	// doesn't match its SinkState is then taken as it is.
 	WasSet bool `json:"was_set,omitempty"`

@@ -321,6 +321,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 
 	next := c.record.stored
 	next.Position, next.Verdicts = c.end, c.record.verdictsAfter(c.end)
+	next.Displaced = c.out.Claim.Removals.Displaced.Encode()
 	if state != nil {
 		next.SinkState = state
 	}

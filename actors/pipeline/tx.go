@@ -331,6 +331,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		}
 
 		if err == nil {
+			next.Displaced = c.out.Claim.Removals.Displaced.Encode() // as the output has stored it
 			c.record.stored = next
 			c.record.dropPassedVerdicts(open.end)
 			c.out.Stats.countDurable(open.tally)

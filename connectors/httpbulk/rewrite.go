@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
@@ -31,19 +32,16 @@ func (w *writer) sendRewrite(ctx context.Context, n int) error {
 	}
 
 	old, present := update.rewrite.old, w.encoder.addressOf(w.batch, update)
-	transaction := changes.TransactionOf(w.batch, update.index)
-	if string(transaction) != w.transaction {
-		w.transaction, w.displaced = string(transaction), map[address]bool{}
-	}
+	transaction := w.transactionOf(update)
 
 	var occupant []byte
 	var err error
-	if update.rewrite.maySwap && old.id != present.id && len(transaction) > 0 && w.config.requests.readPath != "" {
+	if update.rewrite.maySwap && old.id != present.id && transaction != 0 && w.config.requests.readPath != "" {
 		occupant, err = w.readDocument(ctx, present)
 	}
 
 	// The write is last, or a retry would take its document for that of another row.
-	if err == nil && !w.displaced[old] {
+	if err == nil && !w.displaced.MayHave(old.destination, transaction, []byte(old.id)) {
 		err = w.deleteDocument(ctx, n, old)
 	}
 
@@ -51,12 +49,25 @@ func (w *writer) sendRewrite(ctx context.Context, n int) error {
 		err = w.writeDocument(ctx, n, w.encoder.text[update.from:update.to])
 	}
 
-	if err != nil {
-		return err
+	if err == nil {
+		err = w.forgetDisplaced(update, old)
 	}
 
-	if delete(w.displaced, old); occupant != nil {
-		w.displaced[present] = true
+	if err == nil && occupant != nil {
+		w.displaced.Put(present.destination, transaction, []byte(present.id), nil)
+	}
+
+	return err
+}
+
+func (w *writer) transactionOf(e entry) displaced.Transaction {
+	return displaced.TransactionOf(changes.TransactionOf(w.batch, e.index))
+}
+
+// forgetDisplaced follows the change of a row that may have lost its address to another row.
+func (w *writer) forgetDisplaced(e entry, old address) error {
+	if _, _, err := w.displaced.Take(old.destination, w.transactionOf(e), []byte(old.id)); err != nil {
+		return w.wrap(err)
 	}
 
 	return nil
@@ -64,8 +75,8 @@ func (w *writer) sendRewrite(ctx context.Context, n int) error {
 
 // deletesDisplaced reports whether an entry deletes a row whose address another row has taken.
 func (w *writer) deletesDisplaced(e entry) bool {
-	return len(w.displaced) > 0 && (e.change == changeDelete || e.change == changeDeleteAlone) &&
-		string(changes.TransactionOf(w.batch, e.index)) == w.transaction && w.displaced[w.encoder.addressOf(w.batch, e)]
+	return (e.change == changeDelete || e.change == changeDeleteAlone) && !w.displaced.IsEmpty() &&
+		w.displaced.MayHave(e.destination, w.transactionOf(e), []byte(w.encoder.findID(w.batch, e.index).Raw))
 }
 
 // rewritePart completes entry n from the stored document. It deletes that one last, so a crash loses no value.

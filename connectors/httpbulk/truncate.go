@@ -7,7 +7,7 @@ import (
 
 // sendTruncate deletes all documents of a destination.
 func (w *writer) sendTruncate(ctx context.Context, destination string) error {
-	clear(w.displaced)
+	w.displaced.Clear(destination)
 
 	for _, request := range w.config.requests.truncate {
 		if err := w.claim.Gate(); err != nil {

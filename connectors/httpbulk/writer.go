@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -67,10 +68,7 @@ type writer struct {
 	entries []entry        // its valid messages, in the order in which they are sent
 	body    []byte
 
-	// displaced has the addresses that a move has taken from another row, in a transaction of the source that
-	// swaps keys. The change of that row follows, and must not delete the document.
-	displaced   map[address]bool
-	transaction string
+	displaced *displaced.Rows // by destination and id
 }
 
 func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
@@ -85,7 +83,7 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 		encoder.warnOfMissingOperation()
 	}
 
-	w := &writer{caller: newCaller(s, claim), encoder: encoder, maxBytes: int(s.config.MaxBytes)}
+	w := &writer{caller: newCaller(s, claim), encoder: encoder, maxBytes: int(s.config.MaxBytes), displaced: claim.Removals.Displaced.Of(claim.Leg)}
 	w.splitter.RequestEnd = w.requestEnd
 
 	return w, nil
@@ -97,6 +95,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 	defer cancel()
 
 	failed := w.encodeEntries(batch, i, j)
+	restoreDisplaced := w.displaced.Save()
 	err := w.sendAll(ctx, 0, len(w.entries), j == batch.Len(), w.send)
 
 	switch rows, ok := errors.AsType[*connectors.RowsError](err); {
@@ -105,6 +104,7 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 			failed.Add(w.entries[row.Index].index, row.Err)
 		}
 	case err != nil:
+		restoreDisplaced()
 		return err // no entry is written, so the invalid messages are refused at the next attempt
 	}
 
@@ -163,8 +163,7 @@ func (w *writer) send(ctx context.Context, i, j int) error {
 	case first.change == changeTruncate:
 		return w.sendTruncate(ctx, first.destination)
 	case w.deletesDisplaced(first):
-		delete(w.displaced, w.encoder.addressOf(w.batch, first))
-		return nil
+		return w.forgetDisplaced(first, w.encoder.addressOf(w.batch, first))
 	case first.change == changeMerge && w.config.requests.created == "":
 		w.lookForMissing(ctx, w.entries[i:j])
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/lists"
 )
 
@@ -27,7 +28,7 @@ type applier struct {
 	inTransaction bool
 	// expectsExisting: documents are not inserted on trial, because an existing one ends the transaction.
 	expectsExisting bool
-	displaced       *displaced
+	displaced       *displaced.Rows
 	// warnOfPart reports that a document was stored without its unchanged fields.
 	warnOfPart func()
 
@@ -115,12 +116,14 @@ func (a *applier) deleteAndUpdate(ctx context.Context, rows []int) error {
 	for _, row := range rows {
 		switch edit := &a.docs.rows[row].edit; edit.action {
 		case actionSkip:
-		case actionDelete:
-			if a.displaced.take(edit.transaction, a.docs.filter(row)) == nil {
+		case actionDelete, actionMark:
+			switch _, isDisplaced, err := a.displaced.Take(a.coll.Name(), edit.transaction, a.docs.filter(row)); {
+			case err != nil:
+				return err
+			case isDisplaced: // the document that has its key now is another one
+			case edit.action == actionDelete:
 				deletes = append(deletes, row)
-			}
-		case actionMark:
-			if a.displaced.take(edit.transaction, a.docs.filter(row)) == nil {
+			default:
 				updates = append(updates, row)
 			}
 		default:

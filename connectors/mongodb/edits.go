@@ -3,12 +3,12 @@ package mongodb
 import (
 	"errors"
 	"fmt"
-	"hash/maphash"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -42,9 +42,9 @@ type edit struct {
 	keepsMissing, needsOld bool
 	// isRelayed: it came through a broker, which may have repeated it.
 	isRelayed bool
-	// maySwap is changes.Edit.MaySwap. transaction is a hash of the source's transaction, or 0.
+	// maySwap is changes.Edit.MaySwap.
 	maySwap     bool
-	transaction uint64
+	transaction displaced.Transaction
 	// onlyUpdates is changes.Edit.OnlyUpdates.
 	onlyUpdates bool
 	// guard selects the documents that the edit may remove or move. nil selects all.
@@ -127,8 +127,6 @@ func (e *encoder) hasKey(batch *message.Batch, i int, isObject bool) bool {
 func (e *encoder) isRow(row message.Row) bool {
 	return row.Op != message.OpRead || e.config.hasChangeSettings() || row.Table != nil && row.Table.System != "" && !e.readsQueue
 }
-
-var transactionSeed = maphash.MakeSeed()
 
 // appendEdit appends what it takes to apply message i, and describes that in out.
 func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span) ([]byte, error) {
@@ -248,9 +246,7 @@ func (e *encoder) appendFilters(dst []byte, batch *message.Batch, i int, isJSON 
 	out.needsOld, out.isRelayed, out.maySwap = len(change.Omitted) > 0 || change.NeedsOldRow, change.MayLackFields, change.MaySwap
 	out.keepsMissing = change.KeepsMissing && (e.config.Format == formatRaw || e.config.Format == formatJSON)
 	if out.action == actionRewrite || out.action == actionDelete || out.action == actionMark {
-		if id := e.changes.Transaction(batch, i); id != nil {
-			out.transaction = maphash.Bytes(transactionSeed, id)
-		}
+		out.transaction = displaced.TransactionOf(e.changes.Transaction(batch, i))
 	}
 
 	switch {

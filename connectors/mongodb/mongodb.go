@@ -75,8 +75,7 @@ func (*Config) Summary() string {
 		"Transactions need `find`, `insert` and `update` on `mqb_checkpoints`, and `key` needs `listIndexes` and `createIndex`. " +
 		"Without `listIndexes`, an output also cuts the times of other unique indexes to milliseconds.\n\n" +
 		"An update from SQL sets only its fields, which needs `format: raw` or `json`. If it lacks unchanged values and its document is missing, it is a bad " +
-		"record. Without transactions, mqb stores the incomplete document and warns. A copy removes no documents that the source lacks. If rows swap keys under " +
-		"a deferred constraint, a restart within that transaction can lose one of them.\n\n" +
+		"record. Without transactions, mqb stores the incomplete document and warns. A copy removes no documents that the source lacks.\n\n" +
 		"`infinity` and `0000-00-00` need `value_types: json`. Fields that came through a broker, or that a step has changed, are read as Extended JSON, so a " +
 		"small int64 becomes an int32. After an interrupted copy, an input may send the delete of a document that it never delivered."
 }

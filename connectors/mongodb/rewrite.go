@@ -4,55 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"maps"
 	"slices"
-	"sync"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
-
-// displaced has the documents whose key another row has taken. With a deferred constraint, the source
-// allows that until their own change arrives, as in SET id = id + 1. It is safe for concurrent use.
-type displaced struct {
-	mu          sync.Mutex
-	transaction uint64              // of the source
-	documents   map[string]bson.Raw // by their filter
-}
-
-func (d *displaced) clone() *displaced {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return &displaced{transaction: d.transaction, documents: maps.Clone(d.documents)}
-}
-
-func (d *displaced) add(transaction uint64, filter, doc bson.Raw) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.transaction != transaction || d.documents == nil {
-		d.transaction, d.documents = transaction, map[string]bson.Raw{}
-	}
-
-	d.documents[string(filter)] = doc
-}
-
-// take removes and returns the document of a filter, or nil.
-func (d *displaced) take(transaction uint64, filter bson.Raw) bson.Raw {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.transaction != transaction {
-		d.documents = nil
-	}
-
-	doc := d.documents[string(filter)]
-	if doc != nil {
-		delete(d.documents, string(filter))
-	}
-
-	return doc
-}
 
 // rewrite applies a row of actionRewrite.
 func (a *applier) rewrite(ctx context.Context, row int) error {
@@ -61,12 +19,17 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 
 	// present has the new key. old has the old one, and base the values to keep.
 	var old, base bson.Raw
+	var wasDisplaced bool
 	present, err := a.findOne(ctx, filter)
 	if err == nil && moves {
-		if base = a.displaced.take(edit.transaction, oldFilter); base == nil {
-			old, err = a.findOne(ctx, a.guarded(oldFilter, row))
-			base = old
-		}
+		var taken any
+		taken, wasDisplaced, err = a.displaced.Take(a.coll.Name(), edit.transaction, oldFilter)
+		base, _ = taken.(bson.Raw)
+	}
+
+	if err == nil && moves && !wasDisplaced {
+		old, err = a.findOne(ctx, a.guarded(oldFilter, row))
+		base = old
 	}
 
 	if err != nil {
@@ -81,12 +44,15 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 
 	// A marked document is that of a deleted row, so it has neither the values of this row nor a change to come.
 	isRival := present != nil && !a.isMarked(present)
-	if isRival && base != nil && edit.maySwap && edit.transaction != 0 {
-		a.displaced.add(edit.transaction, filter, present)
+
+	// Without transactions, a missing old document may mean that this repeats a move which has displaced another one.
+	hasMoved := base != nil || wasDisplaced || moves && !a.inTransaction
+	if isRival && hasMoved && edit.maySwap && edit.transaction != 0 {
+		a.displaced.Put(a.coll.Name(), edit.transaction, filter, present)
 	}
 
 	// In a repeat, the document was moved before, and another row may have its old key now.
-	if mayRepeat := edit.isRelayed || !a.inTransaction && !edit.maySwap; base == nil || isRival && mayRepeat {
+	if mayRepeat := edit.isRelayed || !a.inTransaction && !edit.maySwap; base == nil && !wasDisplaced || isRival && mayRepeat {
 		base = present
 	}
 

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -64,7 +65,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 }
 
 func (t *target) newWriter(claim connectors.Claim) *writer {
-	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, life: wait.NewLifetime()}
+	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, displaced: claim.Removals.Displaced.Of(claim.Leg), life: wait.NewLifetime()}
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert
@@ -130,7 +131,7 @@ type writer struct {
 	encoder   *encoder
 	gate      func() error
 	spare     sync.Pool // of *workspace
-	displaced displaced
+	displaced *displaced.Rows
 
 	life wait.Lifetime
 }
@@ -181,10 +182,12 @@ func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *mes
 	}
 
 	hook.At("keyed.before-send")
-	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: &w.displaced, warnOfPart: w.encoder.warnOfPart}
+	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: w.displaced, warnOfPart: w.encoder.warnOfPart}
+	restoreDisplaced := w.displaced.Save()
 	err = a.apply(ctx, docs.all())
 	hook.At("keyed.answered")
 	if err != nil {
+		restoreDisplaced() // the next attempt begins with the same message
 		return nil, w.sink.wrapError("write to "+w.coll.Name(), err)
 	}
 

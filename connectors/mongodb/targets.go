@@ -20,8 +20,6 @@ type target struct {
 	sink    *sink
 	coll    *mongo.Collection
 	encoder *encoder
-	// displaced is the state after the last transaction. Guarded by txWriter.committing.
-	displaced *displaced
 }
 
 func (s *sink) openTarget(ctx context.Context, coll *mongo.Collection, claim connectors.Claim) (*target, error) {
@@ -38,7 +36,7 @@ func (s *sink) openTarget(ctx context.Context, coll *mongo.Collection, claim con
 		return nil, s.wrapError("list the indexes of "+coll.Name(), err)
 	}
 
-	return &target{sink: s, coll: coll, encoder: encoder, displaced: &displaced{}}, nil
+	return &target{sink: s, coll: coll, encoder: encoder}, nil
 }
 
 // maxNamespaceBytes is the limit for the names of a database and a sharded collection, with a dot between them.

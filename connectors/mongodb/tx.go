@@ -15,6 +15,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/mongodb"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -88,7 +89,7 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	w := &txWriter{sink: p.sink, session: p.session, store: store, gate: claim.CommitGate(), life: wait.NewLifetime()}
+	w := &txWriter{sink: p.sink, session: p.session, store: store, gate: claim.CommitGate(), displaced: claim.Removals.Displaced.Of(claim.Leg), life: wait.NewLifetime()}
 	if p.sink.template != nil {
 		w.targets = newTargets(p.sink.sink, p.coll.Database(), claim, func(to *target) *target { return to })
 	} else if w.fixed, err = p.sink.openTarget(ctx, p.coll, claim); err != nil {
@@ -112,6 +113,7 @@ type txWriter struct {
 	// searching counts the transactions that look for existing documents before they
 	// insert. Guarded by committing.
 	searching int
+	displaced *displaced.Rows
 
 	life wait.Lifetime
 }
@@ -148,8 +150,6 @@ type txn struct {
 type txnPart struct {
 	target  *target
 	encoder *encoder
-	// displaced is that of the target after the commit. It is nil if the transaction has no rows for it.
-	displaced *displaced
 }
 
 // Add implements connectors.Txn.
@@ -194,19 +194,16 @@ func (t *txn) addTo(to *target, batch *message.Batch, i, j int) error {
 
 // apply applies rows, which are sorted by their part. After an error, it returns the applier that has failed.
 func (t *txn) apply(ctx context.Context, rows []int) (*applier, error) {
-	for i := range t.parts {
-		t.parts[i].displaced = nil
-	}
+	t.writer.displaced.RollBack()
 
 	for len(rows) > 0 {
 		index := t.docs.rows[rows[0]].part
 		n := sort.Search(len(rows), func(i int) bool { return t.docs.rows[rows[i]].part > index })
 
 		part := &t.parts[index]
-		part.displaced = part.target.displaced.clone()
 		a := &applier{
 			sink: part.target.sink, coll: part.target.coll, docs: &t.docs, inTransaction: true, expectsExisting: t.writer.searching > 0,
-			displaced: part.displaced, warnOfPart: part.target.encoder.warnOfPart,
+			displaced: t.writer.displaced, warnOfPart: part.target.encoder.warnOfPart,
 		}
 		if err := a.apply(ctx, rows[:n]); err != nil {
 			return a, err
@@ -216,15 +213,6 @@ func (t *txn) apply(ctx context.Context, rows []int) (*applier, error) {
 	}
 
 	return nil, nil
-}
-
-// keepDisplaced is called after the commit.
-func (t *txn) keepDisplaced() {
-	for _, part := range t.parts {
-		if part.displaced != nil {
-			part.target.displaced = part.displaced
-		}
-	}
 }
 
 // Rows implements connectors.Txn.
@@ -272,7 +260,7 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 		case repeated:
 			w.searching = searchAfterRepeat
 		case err == nil:
-			t.keepDisplaced()
+			w.displaced.Commit()
 			return nil
 		case errors.As(err, &labels) && labels.HasErrorLabel("TransientTransactionError") && try < conflictTries && ctx.Err() == nil:
 			_ = wait.Sleep(ctx, time.Millisecond<<try)
@@ -280,7 +268,7 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 			try++
 		default:
 			if err = w.resolve(ctx, swap, err); err == nil {
-				t.keepDisplaced()
+				w.displaced.Commit()
 			}
 
 			return err
@@ -324,6 +312,7 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 		return false, err
 	}
 
+	swap.Record.Displaced = w.displaced.Encode()
 	hook.At("tx.before-fence")
 	if err := w.store.Swap(within, swap.Key, swap.Expected, swap.Record); err != nil {
 		return false, err

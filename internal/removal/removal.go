@@ -4,7 +4,11 @@
 //   - No delete is derived for a table that the route may capture. See Capture.
 package removal
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/mqbridge/mqb/internal/displaced"
+)
 
 // ExactKey is the metadata of a removal for a table that another route writes too. The output skips it
 // unless it can apply its whole Guard.
@@ -22,6 +26,8 @@ type Run struct {
 	IsCaptured bool
 	// Derived counts the removals. It is nil unless the run is that of a partition.
 	Derived *atomic.Int64
+	// Displaced has the rows whose delete or move must spare the row that has taken their key. It is nil for the steps.
+	Displaced *displaced.Rows
 }
 
 // ForTable returns the run of one table that a template names, which has a Capture of its own.

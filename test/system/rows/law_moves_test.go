@@ -3,8 +3,13 @@
 package rows_test
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 // A row that moves to a taken key has either begun a swap, or met a row that the source doesn't have.
@@ -48,4 +53,94 @@ func TestAMoveToATakenKeyIsASwapOnlyIfTheSourceAllowsIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The second change of the transaction is too large for the first run, which therefore stops between the two.
+func TestRowsThatSwapKeysSurviveARestartBetweenTheirChanges(t *testing.T) {
+	const (
+		swaps   = "UPDATE @ SET id = 3 - id, note = repeat('x', 3000 * (qty - 1))"
+		deletes = "UPDATE @ SET id = 2 WHERE qty = 1; INSERT INTO @ VALUES (5, 5, repeat('x', 3000)); DELETE FROM @ WHERE qty = 2"
+	)
+
+	for name, test := range map[string]struct {
+		open          func(t *testing.T, name string) (output settings, read func() []row)
+		changes, want string
+	}{
+		"PostgreSQL":                   {swapTarget(postgresSystem, ""), swaps, "1:2 2:1"},
+		"PostgreSQL, a delete":         {swapTarget(postgresSystem, ""), deletes, "2:1 5:5"},
+		"SQLite":                       {swapTarget(sqliteSystem, ""), swaps, "1:2 2:1"},
+		"SQLite, a template":           {swapTarget(sqliteSystem, "${metadata:postgres.table}_copy"), swaps, "1:2 2:1"},
+		"MongoDB":                      {swapCollection(true), swaps, "1:2 2:1"},
+		"MongoDB without transactions": {swapCollection(false), swaps, "1:2 2:1"},
+		"Meilisearch":                  {swapIndex, swaps, "1:2 2:1"},
+		"Meilisearch, a delete":        {swapIndex, deletes, "2:1 5:5"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
+			database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
+			t.Cleanup(func() { database.drop(t, h.name) })
+			database.execute(t, "INSERT INTO "+h.name+" VALUES (1, 1, ''), (2, 2, '')")
+
+			input, _ := h.input(t, h.name)
+			output, read := test.open(t, h.name+"_copy")
+			route := settings{"input": input, "output": output, "exit_on_empty": true, "max_record_bytes": 2000}
+			clusters := []*localCluster{newLocalCluster(t, settings{h.name: route})}
+			runClusters(t, clusters)
+
+			database.execute(t, strings.ReplaceAll(test.changes, "@", h.name))
+			if report := runClusters(t, clusters); listKeys(read()) != "2:1" {
+				t.Fatalf("the first run has left %s, after %v", listKeys(read()), report)
+			}
+
+			delete(route, "max_record_bytes")
+			clusters[0].apply(t, settings{h.name: route})
+			if report := runClusters(t, clusters); listKeys(read()) != test.want || len(report.failures) > 0 {
+				t.Errorf("got %s, want %s, after %v", listKeys(read()), test.want, report)
+			}
+		})
+	}
+}
+
+func listKeys(rows []row) string {
+	var texts []string
+	for _, stored := range rows {
+		texts = append(texts, fmt.Sprint(stored["id"].text, ":", stored["qty"].text))
+	}
+
+	slices.Sort(texts)
+	return strings.Join(texts, " ")
+}
+
+func swapTarget(s *system, template string) func(*testing.T, string) (settings, func() []row) {
+	return func(t *testing.T, name string) (settings, func() []row) {
+		target := s.connect(t).created.(*sqlDatabase)
+		target.execute(t, "CREATE TABLE "+name+" (id int PRIMARY KEY, qty int, note text)")
+		t.Cleanup(func() { target.drop(t, name) })
+
+		output := target.output(t, cmp.Or(template, name), &table{}, false)
+		output["sqlx"].(settings)["key"] = "id"
+
+		return output, func() []row { rows, _ := target.read(t, name); return rows }
+	}
+}
+
+func swapCollection(hasTransactions bool) func(*testing.T, string) (settings, func() []row) {
+	return func(t *testing.T, name string) (settings, func() []row) {
+		target := mongoSystem.connect(t).created.(*mongoDatabase)
+		t.Cleanup(func() { target.drop(t, name) })
+
+		output := settings{"url": target.server.URL(""), "database": target.Name(), "collection": name, "format": "raw", "key": "id"}
+		if !hasTransactions {
+			output["url"] = strings.Replace(target.server.URL(""), "replicaSet=", "appName=", 1)
+		}
+
+		return settings{"mongodb": output}, func() []row { rows, _ := target.read(t, name); return rows }
+	}
+}
+
+func swapIndex(t *testing.T, name string) (settings, func() []row) {
+	to := &replica{name: name, fields: []field{{name: "id", isKey: true}}}
+	output := meilisearchStore(harness.Meilisearch(t)).open(t, &lawRoute{operation: "postgres.operation"}, to)
+
+	return output, to.read
 }

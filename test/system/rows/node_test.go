@@ -34,6 +34,7 @@ const (
 
 // localCluster runs routes in this process, as mqbctl run does. Its coordinator is in memory.
 type localCluster struct {
+	catalog     *catalog.Catalog
 	coordinator lease.Coordinator
 	env         connectors.Env
 	routes      int
@@ -54,16 +55,23 @@ func newLocalCluster(t *testing.T, routes settings) *localCluster {
 		},
 	})
 
+	cluster := &localCluster{coordinator: coordinator, catalog: routeCatalog, env: env, routes: len(routes)}
+	cluster.apply(t, routes)
+
+	return cluster
+}
+
+// apply creates or changes the routes.
+func (c *localCluster) apply(t *testing.T, routes settings) {
+	t.Helper()
 	file, err := json.Marshal(settings{"routes": routes})
 	must(t, err)
 
-	results, err := routeCatalog.Apply(t.Context(), file, catalog.ApplyOptions{})
+	results, err := c.catalog.Apply(t.Context(), file, catalog.ApplyOptions{})
 	must(t, err)
 	for _, result := range results {
 		must(t, result.Err)
 	}
-
-	return &localCluster{coordinator: coordinator, env: env, routes: len(routes)}
 }
 
 // run starts a node, calls meanwhile, and stops the node when all routes have ended. It returns the errors of

@@ -3,13 +3,13 @@ package apply
 import (
 	"context"
 	"encoding/binary"
-	"maps"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/displaced"
 )
 
 // Queue sends statements in their order, many in one round trip. Any call may return the error
@@ -36,84 +36,31 @@ type Applier struct {
 	cells        [][]byte // scratch
 	statementKey []byte   // scratch
 
-	displaced *DisplacedRows
+	displaced *displaced.Rows
 }
 
 // New returns an applier that sends its statements to the queue.
-func New(to *encode.Target, d dialect.Dialect, queue Queue, displaced *DisplacedRows) *Applier {
-	return &Applier{target: to, dialect: d, queue: queue, displaced: displaced}
+func New(to *encode.Target, d dialect.Dialect, queue Queue, rows *displaced.Rows) *Applier {
+	return &Applier{target: to, dialect: d, queue: queue, displaced: rows}
 }
 
-// DisplacedRows are rows whose key a move has taken. A source that swaps keys reports one move after the
-// other, so the first one finds its new key taken. That row waits here for its own move, which is in the
-// same transaction of the source, but perhaps in a later one of the output.
-type DisplacedRows struct {
-	DisplacedState
-	committed DisplacedState
-}
-
-// DisplacedState is the displaced rows at one moment.
-type DisplacedState struct {
-	transaction string
-	rows        map[string][][]string // literals, by key; the oldest row first
-}
-
-// Clone returns a copy, to which the caller returns after a failed statement.
-func (s DisplacedState) Clone() DisplacedState {
-	return DisplacedState{s.transaction, maps.Clone(s.rows)}
-}
-
-// RollBack returns to the state of the last commit.
-func (d *DisplacedRows) RollBack() { d.DisplacedState = d.committed.Clone() }
-
-// Commit keeps the present state.
-func (d *DisplacedRows) Commit() {
-	if d.transaction == "" { // nothing would ever end it
-		d.rows = nil
+// takeDisplaced is displaced.Rows.Take for the present change. A row consists of literals.
+func (a *Applier) takeDisplaced(key [][]byte) (row []string, ok bool, err error) {
+	if a.displaced.IsEmpty() {
+		return nil, false, nil
 	}
 
-	d.committed = d.Clone()
+	found, ok, err := a.displaced.Take(a.target.Table.Name, displaced.TransactionOf(a.change.Transaction), joinCells(key))
+	row, _ = found.([]string)
+	return row, ok, err
 }
 
-// take removes the row that had a key when a transaction of the source began. It returns nil if there is none.
-func (d *DisplacedRows) take(transaction []byte, key [][]byte) []string {
-	if string(transaction) != d.transaction && len(d.rows) > 0 {
-		d.rows = nil // they were rows that the source didn't have
-	}
-
-	if len(d.rows) == 0 {
-		return nil
-	}
-
-	at := joinCells(key)
-	rows := d.rows[at]
-	if len(rows) == 0 {
-		return nil
-	}
-
-	if d.rows[at] = rows[1:]; len(rows) == 1 {
-		delete(d.rows, at)
-	}
-
-	return rows[0]
-}
-
-func (d *DisplacedRows) put(transaction []byte, key [][]byte, row []string) {
-	if d.rows == nil {
-		d.rows = map[string][][]string{}
-	}
-
-	at := joinCells(key)
-	d.transaction, d.rows[at] = string(transaction), append(slices.Clip(d.rows[at]), row)
-}
-
-func joinCells(cells [][]byte) string {
-	var joined []byte
+func joinCells(cells [][]byte) (joined []byte) {
 	for _, cell := range cells {
 		joined = append(binary.AppendUvarint(joined, uint64(len(cell))), cell...)
 	}
 
-	return string(joined)
+	return joined
 }
 
 // HasChanges reports whether any of rows [i, j) is a change.
@@ -161,8 +108,8 @@ func (a *Applier) applyChange(ctx context.Context) error {
 
 		return a.write(ctx)
 	case changes.ActionDelete, changes.ActionMark:
-		if a.displaced.take(change.Transaction, a.key()) != nil {
-			return nil // the row that has its key now is another one
+		if _, isDisplaced, err := a.takeDisplaced(a.key()); isDisplaced || err != nil {
+			return err // the row that has its key now is another one
 		}
 
 		if change.Action == changes.ActionMark {
@@ -171,10 +118,10 @@ func (a *Applier) applyChange(ctx context.Context) error {
 
 		return a.run(ctx, formDeleteGuarded, false)
 	case changes.ActionDeleteAll:
-		a.displaced.rows = nil
+		a.displaced.Clear(a.target.Table.Name)
 		return a.run(ctx, formDeleteAll, false)
 	case changes.ActionMarkAll:
-		a.displaced.rows = nil
+		a.displaced.Clear(a.target.Table.Name)
 		return a.run(ctx, formMarkAll, false)
 	}
 
@@ -212,8 +159,13 @@ func (a *Applier) write(ctx context.Context) error {
 // move gives the row with the old key the new one, if the table has it. It replaces a row with the new key.
 func (a *Applier) move(ctx context.Context) error {
 	change := &a.change
-	if row := a.displaced.take(change.Transaction, a.oldKey()); row != nil {
+	switch row, isDisplaced, err := a.takeDisplaced(a.oldKey()); {
+	case err != nil:
+		return err
+	case row != nil:
 		return a.restore(ctx, row)
+	case isDisplaced: // by an earlier run, so the row is written as a new one
+		return a.makeRoom(ctx, formSelect, formDelete)
 	}
 
 	if slices.ContainsFunc(a.target.Key, func(c int) bool { return a.target.Columns[c].IsIdentity }) {
@@ -263,7 +215,7 @@ func (a *Applier) makeRoom(ctx context.Context, find, remove statementForm) erro
 		}
 
 		if row != nil {
-			a.displaced.put(a.change.Transaction, a.key(), row)
+			a.displaced.Put(a.target.Table.Name, displaced.TransactionOf(a.change.Transaction), joinCells(a.key()), row)
 		}
 	}
 

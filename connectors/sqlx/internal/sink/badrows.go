@@ -10,7 +10,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/cause"
@@ -82,7 +81,7 @@ func (w *postgresWriter) nameField(err error) error {
 // COMMIT, from a deferred constraint.
 func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
 	w.singleRowTxns = max(w.singleRowTxns, 1) // find a bad row, not a repeated key
-	w.eachDisplaced((*apply.DisplacedRows).RollBack)
+	w.displaced.RollBack()
 	defer func() {
 		if e := w.Rollback(ctx); err == nil {
 			err = e
@@ -106,7 +105,7 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 
 	// try writes rows [i, j) after the good ones. refusal is the server's error.
 	try := func(i, j int) (refusal, err error) {
-		restoreDisplaced := w.saveDisplaced()
+		restoreDisplaced := w.displaced.Save()
 		err = w.sendRows(ctx, txn, i, j, savepoint)
 		if err == nil {
 			_, err = w.pg.Exec(ctx, "RELEASE mqb").ReadAll()
@@ -163,13 +162,13 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (b
 	}
 
 	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
-	w.eachDisplaced((*apply.DisplacedRows).RollBack)
+	w.displaced.RollBack()
 	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
 		if err := w.exec(ctx, savepoint); err != nil {
 			return nil, err
 		}
 
-		restoreDisplaced := w.saveDisplaced()
+		restoreDisplaced := w.displaced.Save()
 		refusal = w.writeRows(ctx, txn, i, j)
 		if refusal != nil {
 			if !w.isRefusal(refusal) {

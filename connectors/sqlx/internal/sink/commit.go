@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -91,11 +92,16 @@ type committer struct {
 	tables *tableSet        // nil if the table is fixed
 
 	warnings  encode.Warnings
-	edits     *changes.Reader     // nil without a key, and for dead letters
-	applier   *apply.Applier      // nil until the first change; guarded by connLock
-	displaced apply.DisplacedRows // guarded by connLock
+	edits     *changes.Reader // nil without a key, and for dead letters
+	applier   *apply.Applier  // nil until the first change; guarded by connLock
+	displaced *displaced.Rows // of all tables
 
 	hasNotedTable bool // the log says that the table was not created; guarded by connLock
+}
+
+func newCommitter(d driver, state *sessionState, out *output.Output, claim connectors.Claim) committer {
+	claim.Removals.Displaced = claim.Removals.Displaced.Of(claim.Leg) // the tables of a template get this claim
+	return committer{driver: d, state: state, out: out, claim: claim, displaced: claim.Removals.Displaced}
 }
 
 func (c *committer) newRowEncoder(to *encode.Target) tx.Encoder {
@@ -161,10 +167,10 @@ func (c *committer) commit(ctx context.Context, txn *tx.Txn, swap *connectors.Sw
 	}
 
 	for try := 1; ; try++ {
-		c.eachDisplaced((*apply.DisplacedRows).RollBack)
+		c.displaced.RollBack()
 		err := c.writeOnce(ctx, txn, swap)
 		if err == nil {
-			c.eachDisplaced((*apply.DisplacedRows).Commit)
+			c.displaced.Commit()
 			return nil
 		}
 
@@ -223,6 +229,10 @@ func (c *committer) writeOnce(ctx context.Context, txn *tx.Txn, swap *connectors
 func (c *committer) end(ctx context.Context, unchecked *tx.Txn, swap *connectors.Swap) error {
 	if err := c.commitGate(swap); err != nil {
 		return errors.Join(err, c.driver.Rollback(ctx))
+	}
+
+	if swap != nil {
+		swap.Record.Displaced = c.displaced.Encode()
 	}
 
 	err := c.driver.fenceAndCommit(ctx, unchecked, swap)

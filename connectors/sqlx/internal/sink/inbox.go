@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
@@ -20,7 +19,7 @@ var _ tx.Inbox = (*postgresWriter)(nil)
 // begin returns the statement that starts a transaction, to be sent with the first rows. If
 // the route uses the inbox, it starts the transaction itself and stores the ids.
 func (w *postgresWriter) begin(ctx context.Context, txn *tx.Txn) (string, error) {
-	w.eachDisplaced((*apply.DisplacedRows).RollBack)
+	w.displaced.RollBack()
 	if w.isOpen {
 		return setLoadSavepoint, nil
 	}

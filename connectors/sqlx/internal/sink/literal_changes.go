@@ -30,7 +30,7 @@ func (w *literalWriter) applyRows(ctx context.Context, txn *tx.Txn, i, j int) er
 	if w.applier == nil {
 		// A dlq may share the session of an output without a key, which takes only single statements.
 		queue := &script{writer: w, isBatched: w.sink.Dialect == dialect.MySQL && !w.sink.isDeadLetters}
-		w.applier = apply.New(w.plan.Load().target, w.sink.Dialect, queue, &w.displaced)
+		w.applier = apply.New(w.plan.Load().target, w.sink.Dialect, queue, w.displaced)
 	}
 
 	return w.applier.ApplyRows(ctx, txn, i, j)

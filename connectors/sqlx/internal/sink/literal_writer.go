@@ -42,7 +42,7 @@ var (
 
 func newLiteralWriter(p *literalPrepared, to *literalSink, plan *literalPlan, claim connectors.Claim) *literalWriter {
 	w := &literalWriter{literalSession: p.literalSession, sink: to, maxStatement: p.maxStatement}
-	w.committer = committer{driver: w, state: &p.sessionState, out: &to.Output, claim: claim}
+	w.committer = newCommitter(w, &p.sessionState, &to.Output, claim)
 	w.plan.Store(plan)
 	if !to.isDeadLetters {
 		w.edits = to.Config.NewEditReader(claim)

@@ -40,7 +40,7 @@ type pipeline struct {
 func (w *postgresWriter) applyRows(ctx context.Context, x *encode.Target, txn *tx.Txn, i, j int, first string) error {
 	if w.applier == nil {
 		queue := &pipeline{writer: w, target: x}
-		w.applier = apply.New(x, dialect.Postgres, queue, &w.displaced)
+		w.applier = apply.New(x, dialect.Postgres, queue, w.displaced)
 	}
 
 	if err := w.exec(ctx, first); err != nil {

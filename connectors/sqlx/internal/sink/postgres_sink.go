@@ -364,7 +364,7 @@ func (p *postgresPrepared) Open(ctx context.Context, claim connectors.Claim) (co
 // newWriter adds a writer for the sink to.
 func (s *postgresSession) newWriter(to *PostgresSink, claim connectors.Claim, rows plan, x *encode.Target) *postgresWriter {
 	w := &postgresWriter{postgresSession: s, sink: to, plan: rows, rowStatements: map[int]*postgres.Statement{1: rows.single}}
-	w.committer = committer{driver: w, state: &s.sessionState, out: &to.Output, claim: claim}
+	w.committer = newCommitter(w, &s.sessionState, &to.Output, claim)
 	w.target.Store(x)
 	s.writers = append(s.writers, w)
 	return w

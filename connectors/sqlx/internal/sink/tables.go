@@ -8,7 +8,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/message"
 )
@@ -218,22 +217,4 @@ func (c *committer) writtenTables() []*namedTable {
 	}
 
 	return c.tables.written
-}
-
-// eachDisplaced calls use for the displaced rows of each table in the present commit.
-func (c *committer) eachDisplaced(use func(*apply.DisplacedRows)) {
-	use(&c.displaced)
-	for _, table := range c.writtenTables() {
-		use(&table.displaced)
-	}
-}
-
-// saveDisplaced returns a function that restores the displaced rows, for a return to a savepoint.
-func (c *committer) saveDisplaced() (restore func()) {
-	var saved []apply.DisplacedState
-	c.eachDisplaced(func(rows *apply.DisplacedRows) { saved = append(saved, rows.Clone()) })
-
-	return func() {
-		c.eachDisplaced(func(rows *apply.DisplacedRows) { rows.DisplacedState, saved = saved[0], saved[1:] })
-	}
 }
