@@ -103,7 +103,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	for i, leg := range legs {
 		single := singleOutput{state: claim.Record.SinkState}
 		if current[i].Target == a.route.FormerOutput {
-			single.schema = claim.Record.Schema
+			single.schema, single.displaced = claim.Record.Schema, claim.Record.Displaced
 		}
 
 		if err := leg.startAt(ctx, start, previous[i], current[i], single); err != nil {
@@ -116,7 +116,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		next.MergedAt = passed.Sort
 	}
 
-	next.Legs, next.SinkState, next.Schema = current, nil, nil // the state of a former single output has moved to its leg
+	next.Legs, next.SinkState, next.Schema, next.Displaced = current, nil, nil, nil // the state of a former single output has moved to its leg
 	for _, leg := range removed[:min(len(removed), maxRemovedLegs)] {
 		leg.Removed, leg.Sole = true, false
 		next.Legs = append(next.Legs, leg)
@@ -259,7 +259,7 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 
 	stored[heir].Sole, next.MergedAt = true, old.Position.Sort
 	next.Position, next.SinkState, next.BranchVerdicts = laterPosition(next.Position, old.Position), old.SinkState, nil
-	next.Schema = old.Schema
+	next.Schema, next.Displaced = old.Schema, old.Displaced
 	if next.Verdicts, err = joinVerdicts(next.Verdicts, old.Verdicts); err != nil {
 		return err
 	}
@@ -336,7 +336,7 @@ func isInsidePromise(record checkpoint.Record, position message.Position) bool {
 }
 
 // singleOutput is what the record of a route knows about its output, if it had only one until now.
-type singleOutput struct{ state, schema []byte }
+type singleOutput struct{ state, schema, displaced []byte }
 
 // startAt advances a leg whose position is before the route's, because it is new or was removed for a while.
 func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, single singleOutput) error {
@@ -355,6 +355,10 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, previous,
 
 	if single.schema != nil {
 		next.Schema = single.schema
+	}
+
+	if single.displaced != nil {
+		next.Displaced = single.displaced
 	}
 
 	if l.rereads && len(next.Intents) == 0 && next.Position.Compare(start) > 0 {

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"go.mongodb.org/mongo-driver/v2/bson"
+	"go.mongodb.org/mongo-driver/v2/mongo"
+
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -55,49 +58,90 @@ func TestAMoveToATakenKeyIsASwapOnlyIfTheSourceAllowsIt(t *testing.T) {
 	}
 }
 
-// The second change of the transaction is too large for the first run, which therefore stops between the two.
+const largeSwap = "UPDATE @ SET id = 3 - id, note = repeat('x', 3000 * (qty - 1))"
+
+// openSwapTarget creates a table or its like, and returns the output that writes it.
+type openSwapTarget func(t *testing.T, name string) (output settings, read func() []row)
+
 func TestRowsThatSwapKeysSurviveARestartBetweenTheirChanges(t *testing.T) {
-	const (
-		swaps   = "UPDATE @ SET id = 3 - id, note = repeat('x', 3000 * (qty - 1))"
-		deletes = "UPDATE @ SET id = 2 WHERE qty = 1; INSERT INTO @ VALUES (5, 5, repeat('x', 3000)); DELETE FROM @ WHERE qty = 2"
-	)
+	const deletes = "UPDATE @ SET id = 2 WHERE qty = 1; INSERT INTO @ VALUES (5, 5, repeat('x', 3000)); DELETE FROM @ WHERE qty = 2"
 
 	for name, test := range map[string]struct {
-		open          func(t *testing.T, name string) (output settings, read func() []row)
+		open          openSwapTarget
 		changes, want string
 	}{
-		"PostgreSQL":                   {swapTarget(postgresSystem, ""), swaps, "1:2 2:1"},
+		"PostgreSQL":                   {swapTarget(postgresSystem, ""), largeSwap, "1:2 2:1"},
 		"PostgreSQL, a delete":         {swapTarget(postgresSystem, ""), deletes, "2:1 5:5"},
-		"SQLite":                       {swapTarget(sqliteSystem, ""), swaps, "1:2 2:1"},
-		"SQLite, a template":           {swapTarget(sqliteSystem, "${metadata:postgres.table}_copy"), swaps, "1:2 2:1"},
-		"MongoDB":                      {swapCollection(true), swaps, "1:2 2:1"},
-		"MongoDB without transactions": {swapCollection(false), swaps, "1:2 2:1"},
-		"Meilisearch":                  {swapIndex, swaps, "1:2 2:1"},
+		"SQLite":                       {swapTarget(sqliteSystem, ""), largeSwap, "1:2 2:1"},
+		"SQLite, a template":           {swapTarget(sqliteSystem, "${metadata:postgres.table}_copy"), largeSwap, "1:2 2:1"},
+		"MongoDB":                      {swapCollection(true), largeSwap, "1:2 2:1"},
+		"MongoDB without transactions": {swapCollection(false), largeSwap, "1:2 2:1"},
+		"Meilisearch":                  {swapIndex, largeSwap, "1:2 2:1"},
 		"Meilisearch, a delete":        {swapIndex, deletes, "2:1 5:5"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
-			database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
-			t.Cleanup(func() { database.drop(t, h.name) })
-			database.execute(t, "INSERT INTO "+h.name+" VALUES (1, 1, ''), (2, 2, '')")
-
-			input, _ := h.input(t, h.name)
-			output, read := test.open(t, h.name+"_copy")
-			route := settings{"input": input, "output": output, "exit_on_empty": true, "max_record_bytes": 2000}
-			clusters := []*localCluster{newLocalCluster(t, settings{h.name: route})}
-			runClusters(t, clusters)
-
-			database.execute(t, strings.ReplaceAll(test.changes, "@", h.name))
-			if report := runClusters(t, clusters); listKeys(read()) != "2:1" {
-				t.Fatalf("the first run has left %s, after %v", listKeys(read()), report)
-			}
-
-			delete(route, "max_record_bytes")
-			clusters[0].apply(t, settings{h.name: route})
-			if report := runClusters(t, clusters); listKeys(read()) != test.want || len(report.failures) > 0 {
-				t.Errorf("got %s, want %s, after %v", listKeys(read()), test.want, report)
-			}
+			asItIs := func(output settings) settings { return output }
+			interruptChanges(t, test.open, test.changes, test.want, asItIs, asItIs)
 		})
+	}
+}
+
+func TestASwapSurvivesIfTheRouteGainsOrLosesAnOutput(t *testing.T) {
+	alone := func(output settings) settings { return output }
+	inFanout := func(output settings) settings { return settings{"fanout": []settings{output, {"null": settings{}}}} }
+
+	interruptChanges(t, swapTarget(postgresSystem, ""), largeSwap, "1:2 2:1", alone, inFanout)
+	interruptChanges(t, swapTarget(postgresSystem, ""), largeSwap, "1:2 2:1", inFanout, alone)
+	interruptChanges(t, swapIndex, largeSwap, "1:2 2:1", alone, inFanout)
+	interruptChanges(t, swapIndex, largeSwap, "1:2 2:1", inFanout, alone)
+}
+
+// The collection is as after a crash: it has the first change, but the position is before that.
+func TestASwapSurvivesIfMongoDBGetsItsFirstChangeAgain(t *testing.T) {
+	h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
+	database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE, qty int)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
+	t.Cleanup(func() { database.drop(t, h.name) })
+	database.execute(t, "INSERT INTO "+h.name+" VALUES (1, 1), (2, 2)")
+
+	input, _ := h.input(t, h.name)
+	output, read := swapCollection(false)(t, h.name+"_copy")
+	clusters := []*localCluster{newLocalCluster(t, settings{h.name: settings{"input": input, "output": output, "exit_on_empty": true}})}
+	runClusters(t, clusters)
+
+	collection := mongoSystem.connect(t).created.(*mongoDatabase).Collection(h.name + "_copy")
+	_, err := collection.BulkWrite(t.Context(), []mongo.WriteModel{
+		mongo.NewDeleteOneModel().SetFilter(bson.M{"id": 2}),
+		mongo.NewUpdateOneModel().SetFilter(bson.M{"id": 1}).SetUpdate(bson.M{"$set": bson.M{"id": 2}}),
+	})
+	must(t, err)
+
+	database.execute(t, "UPDATE "+h.name+" SET id = 3 - id")
+	if report := runClusters(t, clusters); listKeys(read()) != "1:2 2:1" {
+		t.Errorf("got %s, after %v", listKeys(read()), report.failures)
+	}
+}
+
+// interruptChanges applies a transaction in two runs. Its second change is too large for the first one.
+func interruptChanges(t *testing.T, open openSwapTarget, changes, want string, first, second func(output settings) settings) {
+	t.Helper()
+	h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
+	database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
+	t.Cleanup(func() { database.drop(t, h.name) })
+	database.execute(t, "INSERT INTO "+h.name+" VALUES (1, 1, ''), (2, 2, '')")
+
+	input, _ := h.input(t, h.name)
+	output, read := open(t, h.name+"_copy")
+	clusters := []*localCluster{newLocalCluster(t, settings{h.name: settings{"input": input, "output": first(output), "exit_on_empty": true, "max_record_bytes": 2000}})}
+	runClusters(t, clusters)
+
+	database.execute(t, strings.ReplaceAll(changes, "@", h.name))
+	if report := runClusters(t, clusters); listKeys(read()) != "2:1" {
+		t.Fatalf("the first run has left %s, after %v", listKeys(read()), report)
+	}
+
+	clusters[0].apply(t, settings{h.name: settings{"input": input, "output": second(output), "exit_on_empty": true}})
+	if report := runClusters(t, clusters); listKeys(read()) != want || len(report.failures) > 0 {
+		t.Errorf("%s: got %s, want %s, after %v", h.name, listKeys(read()), want, report.failures)
 	}
 }
 
@@ -111,7 +155,7 @@ func listKeys(rows []row) string {
 	return strings.Join(texts, " ")
 }
 
-func swapTarget(s *system, template string) func(*testing.T, string) (settings, func() []row) {
+func swapTarget(s *system, template string) openSwapTarget {
 	return func(t *testing.T, name string) (settings, func() []row) {
 		target := s.connect(t).created.(*sqlDatabase)
 		target.execute(t, "CREATE TABLE "+name+" (id int PRIMARY KEY, qty int, note text)")
@@ -124,7 +168,7 @@ func swapTarget(s *system, template string) func(*testing.T, string) (settings, 
 	}
 }
 
-func swapCollection(hasTransactions bool) func(*testing.T, string) (settings, func() []row) {
+func swapCollection(hasTransactions bool) openSwapTarget {
 	return func(t *testing.T, name string) (settings, func() []row) {
 		target := mongoSystem.connect(t).created.(*mongoDatabase)
 		t.Cleanup(func() { target.drop(t, name) })
