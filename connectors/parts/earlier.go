@@ -59,7 +59,7 @@ func (w *writer) Repeats(ctx context.Context, earlier connectors.Range) (bool, e
 			return false, w.wrapError("look at part "+name, err)
 		}
 
-		if own, ok := w.contentLabel(label.Content); !ok || own != label.Content {
+		if !w.hasContent(label.Content) {
 			continue
 		}
 

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"hash"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -73,7 +74,10 @@ func (p unlabeled) Stat(ctx context.Context, name string) (int64, Label, error) 
 // contentHash hashes the messages of the open part. The bytes of the part won't do, since the ids in
 // envelopes differ between routes. A nil contentHash does nothing.
 type contentHash struct {
-	hash hash.Hash
+	hash hash.Cloner
+	// plain is the hash without aliases, from the first one on. It is nil before that, and unless needsPlain is set.
+	plain      hash.Hash
+	needsPlain bool
 	// prologue describes the source and the format.
 	prologue []byte
 	// hasEnvelopes means that keys and metadata are written. ownIDs begins the ids that the route has made up.
@@ -110,7 +114,7 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 
 	prologue, _ := json.Marshal([]any{source, settings}) // its types can't fail
 	return &contentHash{
-		hash: sha256.New(), prologue: prologue, ownIDs: claim.RouteUID + "/",
+		hash: sha256.New().(hash.Cloner), prologue: prologue, ownIDs: claim.RouteUID + "/",
 		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV && !config.IsTyped(),
 		hasHashedIDs: claim.Spec.InputCapabilities().Mutable,
 	}
@@ -119,12 +123,25 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 func (h *contentHash) startPart() {
 	if h != nil {
 		h.hash.Reset()
+		h.plain = nil
 		h.addField(h.prologue)
 	}
 }
 
 // avroNotesPrefix begins the metadata with the branches of unions. No part holds it, and stored labels lack it.
 const avroNotesPrefix = route.SourcePrefix + "avro."
+
+// aliasPrefix begins the second names of metadata. Stored labels have them since 0.3.0, and older ones lack them.
+// Only the parts of a faithful copy hold them.
+const aliasPrefix = route.SourcePrefix + "kafka_"
+
+// expectEarlier makes the hash recognize the labels and promises of all releases. That may double its cost, so
+// it is only for runs that have something to compare.
+func (w *inventory) expectEarlier() {
+	if w.content != nil && !w.claim.Spec.FaithfulCopy {
+		w.content.needsPlain = len(w.earlier.names)+len(w.claim.Record.Intents) > 0
+	}
+}
 
 func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 	for ; h != nil && i < j; i++ {
@@ -135,7 +152,11 @@ func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 
 		h.addField(b.Key(i))
 		for k := range b.MetaLen(i) {
-			if name, value := b.MetaAt(i, k); !h.isGeneratedID(name, value) && !bytes.HasPrefix(name, []byte(avroNotesPrefix)) {
+			switch name, value := b.MetaAt(i, k); {
+			case h.isGeneratedID(name, value), bytes.HasPrefix(name, []byte(avroNotesPrefix)):
+			case h.needsPlain && bytes.HasPrefix(name, []byte(aliasPrefix)):
+				h.addAlias(name, value)
+			default:
 				h.addField(name)
 				h.addField(value)
 			}
@@ -160,19 +181,58 @@ func (h *contentHash) isGeneratedID(name, value []byte) bool {
 	return err == nil
 }
 
-func (h *contentHash) addField(field []byte) {
-	h.hash.Write(binary.AppendUvarint(h.length[:0], uint64(len(field))))
-	h.hash.Write(field)
-}
-
-func (h *contentHash) sum() string { return "sha256:" + hex.EncodeToString(h.hash.Sum(nil)) }
-
-// contentLabel returns Label.Content of the open part. With encryption, the hash is hidden under the key of
-// other, which is an earlier result or "". ok is false if that key is gone.
-func (w *inventory) contentLabel(other string) (content string, ok bool) {
-	if w.content == nil {
-		return "", false
+func (h *contentHash) addAlias(name, value []byte) {
+	if h.plain == nil {
+		h.plain, _ = h.hash.Clone() // that of SHA-256 can't fail
 	}
 
-	return w.options.Keys.HideDigest(w.key, w.content.sum(), other)
+	h.writeField(h.hash, name)
+	h.writeField(h.hash, value)
+}
+
+func (h *contentHash) addField(field []byte) {
+	if h.writeField(h.hash, field); h.plain != nil {
+		h.writeField(h.plain, field)
+	}
+}
+
+func (h *contentHash) writeField(to hash.Hash, field []byte) {
+	to.Write(binary.AppendUvarint(h.length[:0], uint64(len(field))))
+	to.Write(field)
+}
+
+func (h *contentHash) sum() string { return formatSum(h.hash) }
+
+// sums returns sum, followed by what older releases made of the same messages.
+func (h *contentHash) sums() []string {
+	if h.plain == nil {
+		return []string{h.sum()}
+	}
+
+	return []string{h.sum(), formatSum(h.plain)}
+}
+
+func formatSum(h hash.Hash) string { return "sha256:" + hex.EncodeToString(h.Sum(nil)) }
+
+// contentLabel returns Label.Content of the open part. With encryption, the hash is hidden.
+func (w *inventory) contentLabel() string {
+	if w.content == nil {
+		return ""
+	}
+
+	content, _ := w.options.Keys.HideDigest(w.key, w.content.sum(), "")
+	return content
+}
+
+// hasContent reports whether a stored Label.Content describes the messages of the open part.
+func (w *inventory) hasContent(stored string) bool {
+	return w.content != nil && w.matchesAny(stored, w.content.sums())
+}
+
+// matchesAny reports whether a stored digest, which may be hidden, is one of these. It isn't if its key is gone.
+func (w *inventory) matchesAny(stored string, digests []string) bool {
+	return slices.ContainsFunc(digests, func(digest string) bool {
+		own, ok := w.options.Keys.HideDigest(w.key, digest, stored)
+		return ok && own == stored
+	})
 }

@@ -126,7 +126,7 @@ func (w *setWriter) Repeats(ctx context.Context, earlier connectors.Range) (bool
 		}
 
 		hasOtherExtension := slices.ContainsFunc(stored.Parts, func(part string) bool { return !strings.HasSuffix(part, "."+w.options.Extension()) })
-		if own, ok := w.contentLabel(stored.Content); !ok || own != stored.Content || hasOtherExtension {
+		if !w.hasContent(stored.Content) || hasOtherExtension {
 			continue
 		}
 

@@ -150,6 +150,7 @@ func (w *setWriter) openSet() (err error) {
 
 	w.open = &partSet{scratch: newScratch(file, w.options.Keys != nil), encoder: w.encoder, maxOpen: w.maxOpen, open: map[string]*setPart{}}
 	w.twin = nil
+	w.expectEarlier()
 	w.content.startPart()
 	return nil
 }
@@ -230,20 +231,34 @@ func (w *setWriter) endSet() error {
 	return nil
 }
 
+// digestsOf returns the digest of a set for each of contentHash.sums.
+func (w *setWriter) digestsOf(set *partSet) (digests []string) {
+	for _, sum := range w.content.sums() {
+		hash := sha256.New()
+		fmt.Fprintln(hash, sum, w.options.Extension())
+		for _, part := range set.parts {
+			fmt.Fprintln(hash, part.folder, part.round, part.records)
+		}
+
+		digests = append(digests, formatSum(hash))
+	}
+
+	return digests
+}
+
 // newReceipt names the parts of a set after its digest. So a part with such a name has the right records,
 // whichever run or route has created it.
 func (w *setWriter) newReceipt(set *partSet, name string, span connectors.Range) *receipt {
-	hash := sha256.New()
-	fmt.Fprintln(hash, w.content.sum(), w.options.Extension())
-	for _, part := range set.parts {
-		fmt.Fprintln(hash, part.folder, part.round, part.records)
+	digests := w.digestsOf(set)
+	made := &receipt{V: manifestFormat, Digest: w.hideDigest(w.key, name, digests[0]), Content: w.contentLabel()}
+	for _, promise := range w.claim.Record.Intents {
+		if promise.Name == name && w.matchesAny(promise.Digest, digests) {
+			made.Digest = promise.Digest // it may be from an older release
+		}
 	}
 
-	digest := fmt.Sprintf("sha256:%x", hash.Sum(nil))
-	made := &receipt{V: manifestFormat, Digest: w.hideDigest(w.key, name, digest)}
-	made.Content, _ = w.contentLabel("")
 	if twin := w.twin; twin != nil {
-		if own, ok := w.options.Keys.HideDigest(w.key, digest, twin.Digest); ok && own == twin.Digest && len(twin.Parts) == len(set.parts) {
+		if w.matchesAny(twin.Digest, digests) && len(twin.Parts) == len(set.parts) {
 			made.Digest, made.Parts = twin.Digest, twin.Parts // they may be from another key and another day
 			return made
 		}

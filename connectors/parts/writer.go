@@ -138,6 +138,7 @@ func (w *writer) currentSpool() (*spool, error) {
 
 	w.buffer = w.buffer[:0]
 	w.encoder.StartFile()
+	w.expectEarlier()
 	w.content.startPart()
 	w.open = sp
 	return w.open, nil
@@ -238,7 +239,7 @@ func (w *writer) Seal(_ context.Context, from, end message.Position, name string
 	}
 
 	durable.StartWriteback(sp.file, sp.writtenBack, sp.stored-sp.writtenBack)
-	sp.content, _ = w.contentLabel("")
+	sp.content = w.contentLabel()
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
