@@ -31,8 +31,8 @@ type Client struct {
 	startup *pgx.ConnConfig
 	// setSession and setLocal apply the settings, to a session or to a transaction.
 	setSession, setLocal string
-	// findDropped names the settings that only the login can bring through a pooler, if they are missing.
-	findDropped string
+	// fromLogin has the settings that only the login can bring through a pooler.
+	fromLogin map[string]string
 	// hasSeenPooler saves the first of two attempts to connect.
 	hasSeenPooler atomic.Bool
 	created       time.Time
@@ -43,9 +43,6 @@ var (
 	clientSettings  = []string{"application_name", "synchronous_commit", "lock_timeout", "statement_timeout", "idle_in_transaction_session_timeout"}
 	sessionSettings = []string{"default_transaction_isolation", "tcp_keepalives_idle", "tcp_keepalives_interval", "tcp_keepalives_count", "tcp_user_timeout"}
 )
-
-// loginSettings decide which table a name means, and how names are written. Statements outside of a transaction need them too.
-var loginSettings = []string{"search_path", "role", "client_encoding"}
 
 // NewClient returns a client that connects when it is first used. The sessions of an input have the settings of
 // ConnectText. The caller closes the client.
@@ -66,7 +63,7 @@ func (c *Config) NewClient(opt pool.Options) *Client {
 
 	fromLogin := map[string]string{}
 	for name, value := range session {
-		if _, isLocal := local[name]; slices.Contains(loginSettings, name) {
+		if _, isLocal := local[name]; loginEffects[name] != "" {
 			fromLogin[name] = value
 		} else if !isLocal && !slices.Contains(sessionSettings, name) {
 			local[name] = value
@@ -75,7 +72,7 @@ func (c *Config) NewClient(opt pool.Options) *Client {
 
 	maps.Copy(session, local)
 	client.setSession = "RESET ALL; " + applySQL(session, session, false)
-	client.setLocal, client.findDropped = applySQL(local, session, true), findDroppedSQL(fromLogin)
+	client.setLocal, client.fromLogin = applySQL(local, session, true), fromLogin
 
 	type login struct {
 		url         string
@@ -162,7 +159,7 @@ func (c *Client) openBackend(ctx context.Context, expectsPooler bool) (*backend,
 
 	b := &backend{sql: opened.(*stdlib.Conn), prepared: map[string]bool{}, temporary: map[string]bool{}}
 	b.Conn = b.sql.Conn()
-	if err = b.inspect(ctx, c.findDropped); err == nil {
+	if err = b.inspect(ctx, c.fromLogin); err == nil {
 		err = c.reuse(ctx, b, 0)
 	}
 
@@ -178,20 +175,16 @@ func (c *Client) openBackend(ctx context.Context, expectsPooler bool) (*backend,
 const clientCheckSQL = "SET client_connection_check_interval = '1s'"
 
 // inspect finds out what is at the other end. Behind a pooler, only the login can give settings to statements outside of
-// a transaction, so the loginSettings must have arrived.
-func (b *backend) inspect(ctx context.Context, findDropped string) error {
-	dropped, err := inspect(ctx, b.PgConn(), findDropped+" WHERE NOT "+isDirectSQL(b.PgConn()))
+// a transaction, so those in fromLogin must be in effect.
+func (b *backend) inspect(ctx context.Context, fromLogin map[string]string) error {
+	pooled, err := inspect(ctx, b.PgConn(), "SELECT 1 WHERE NOT "+isDirectSQL(b.PgConn()))
 	if err != nil {
 		return err
 	}
 
-	if b.isPooled = dropped != nil; b.isPooled {
+	if b.isPooled = pooled != nil; b.isPooled {
 		b.losesCommits = fact(b.PgConn(), "synchronous_commit") == "off"
-		if len(dropped) > 0 {
-			return fmt.Errorf("%w: %s (use ALTER ROLE … SET instead of the URL)", errDroppedSetting, dropped)
-		}
-
-		return nil
+		return requireEffects(ctx, b.PgConn(), fromLogin)
 	}
 
 	err = b.exec(ctx, clientCheckSQL)

@@ -100,6 +100,38 @@ func TestSettingsArriveThroughAGatewayThatDropsThem(t *testing.T) {
 	})
 }
 
+func TestAPoolerMayDropWhatMakesNoDifference(t *testing.T) {
+	t.Parallel()
+	direct := harness.Postgres(t).NewDatabase(t)
+	harness.PostgresExec(t, direct, `CREATE TABLE t (); CREATE SCHEMA empty; CREATE SCHEMA tables; CREATE TABLE tables.t ();
+		CREATE SCHEMA functions; CREATE FUNCTION functions.f() RETURNS int LANGUAGE sql AS 'SELECT 1'`)
+	pooled := harness.Gateway{DropsSettings: true, InventsProcess: true}.Postgres(t, direct)
+	login := harness.PostgresConnect(t, direct).Config().User
+
+	for _, c := range []struct{ onServer, inURL, refused string }{
+		{"DEFAULT", "search_path=public", ""},
+		{"DEFAULT", "options=-c%20search_path%3Dmissing,PUBLIC,empty", ""},
+		{"DEFAULT", "role=" + login, ""},
+		{"public, empty", "search_path=public", ""},
+		{"DEFAULT", "search_path=tables", "search_path"},
+		{"DEFAULT", "search_path=empty,public", "search_path"},
+		{"DEFAULT", "search_path=public,functions", "search_path"},
+		{"DEFAULT", "search_path=public,pg_catalog", "search_path"},
+		{"DEFAULT", "search_path=public&role=pg_monitor", "role"},
+		{"public, tables", "search_path=public", "search_path"},
+		{"public, tables, functions", "search_path=public,functions,tables", "search_path"},
+	} {
+		harness.PostgresExec(t, direct, "ALTER DATABASE "+path.Base(direct)+" SET search_path = "+c.onServer)
+		client := parse(t, pooled+"?"+c.inURL).NewClient(pool.Options{})
+		_, err := client.Exec(t.Context(), "SELECT FROM t")
+		_ = client.Close()
+
+		if isRefused := err != nil && strings.Contains(err.Error(), "drops settings: "+c.refused+" (use"); !isRefused && (err != nil || c.refused != "") {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
 func TestFactsComeFromTheServerAndNotFromAGateway(t *testing.T) {
 	t.Parallel()
 	direct := harness.Postgres(t).NewDatabase(t)

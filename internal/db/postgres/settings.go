@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // A gateway in front of a server may drop the settings of a login, and invent the facts in its answer. So each
@@ -95,16 +98,46 @@ func (c *Config) ResetSQL(name string) string {
 	return "SELECT " + write
 }
 
-// findDroppedSQL returns a query for the names of the settings that a session lacks. The server compares them in its
-// own spelling, which takes a change until the end of the transaction.
-func findDroppedSQL(settings map[string]string) string {
-	query := "SELECT pg_catalog.concat_ws(', ', NULL"
-	for _, name := range slices.Sorted(maps.Keys(settings)) {
-		read, write, wanted := settingSQL(name, settings[name], true)
-		query += ", CASE WHEN " + read + " = " + wanted + " THEN NULL WHEN " + read + " IS DISTINCT FROM " + write + " THEN E'" + literalEscapes.Replace(name) + "' END"
+// loginEffects has the settings that decide which table a name means, and how names are written. Statements outside of
+// a transaction need them too. Each has an expression for its effect.
+//
+// Two search paths have the same effect if new tables go to the same schema, and if the schemas that have any
+// object are the same and in the same order. Only the objects of pg_catalog have no rows in pg_depend.
+var loginEffects = map[string]string{
+	"role":            "current_user",
+	"client_encoding": "pg_catalog.pg_client_encoding()",
+	"search_path": `ROW(pg_catalog.current_schema(), ARRAY(
+		SELECT nspname FROM pg_catalog.unnest(pg_catalog.current_schemas(true)) WITH ORDINALITY path(name, place) JOIN pg_catalog.pg_namespace n ON nspname = name
+		WHERE nspname = 'pg_catalog' OR EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid = n.tableoid AND refobjid = n.oid AND deptype = 'n')
+		ORDER BY place))`,
+}
+
+// requireEffects refuses a session that lacks one of these loginEffects, unless that makes no difference. It compares
+// the effects before and after it applies the settings. One message is one transaction, whose end undoes that.
+func requireEffects(ctx context.Context, conn *pgconn.PgConn, settings map[string]string) error {
+	names := slices.Sorted(maps.Keys(settings))
+	if len(names) == 0 {
+		return nil
 	}
 
-	return query + ")"
+	query := "SELECT " + strings.Join(lists.Map(names, func(name string) string { return loginEffects[name] }), ", ")
+	results, err := conn.Exec(ctx, query+"; "+applySQL(settings, nil, true)+"; "+query).ReadAll()
+	if err != nil {
+		return err
+	}
+
+	var dropped []string
+	for i, name := range names {
+		if !bytes.Equal(results[0].Rows[0][i], results[2].Rows[0][i]) {
+			dropped = append(dropped, name)
+		}
+	}
+
+	if dropped != nil {
+		return fmt.Errorf("%w: %s (use ALTER ROLE … SET instead of the URL)", errDroppedSetting, strings.Join(dropped, ", "))
+	}
+
+	return nil
 }
 
 // facts are the settings that inspect asks for, after the process id.
