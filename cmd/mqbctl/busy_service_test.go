@@ -61,3 +61,18 @@ func TestGiveUpAfterEndsTheWaitForABusyService(t *testing.T) {
 
 	c.wantError(1, service, "429")
 }
+
+func TestACopyGivesUpOnABusyServiceOnlyIfAsked(t *testing.T) {
+	t.Parallel()
+	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
+	t.Cleanup(service.Close)
+
+	args := []string{"copy", writeFile(t, "in.jsonl", numbered(0, 1)), service.URL, "--data-dir", t.TempDir(), "--connect-timeout", "1s"}
+	if r := mqbctl(t, "", append(args, "--print-config")...); r.code != 0 || strings.Contains(r.out, "give_up_after") {
+		t.Errorf("without the flag: %+v", r)
+	}
+
+	if r := mqbctl(t, "", append(args, "--give-up-after", "1s")...); r.code == 0 || !strings.Contains(r.err, "503") {
+		t.Errorf("with the flag: %+v", r)
+	}
+}
