@@ -72,6 +72,7 @@ import (
 //	ConcurrentWriter           Writer        takes several writes at once
 //	CommitPacer                Writer        needs time between commits
 //	SmallTxnWriter             Writer        wants small transactions
+//	throttle.BulkTaker*        config        gets larger portions from a limiter
 //
 // Does anyone wait for an answer?
 //
@@ -174,6 +175,7 @@ import (
 //	route.KeyTracer            config        knows where a key's values come from
 //	route.RowUnpacker          config        takes rows apart
 //	removal.FieldKeeper*       config        leaves some fields alone
+//	steppath.TombstoneRule*    config        says what becomes of tombstones
 //	tracing.Step*              config        turns tracing on
 func As[T any](component any) (found T, ok bool) {
 	for {

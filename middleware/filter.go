@@ -2,9 +2,11 @@ package middleware
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,7 +23,7 @@ func filterType() connectors.MiddlewareType {
 			Input: true, Output: true,
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
-			return filterStage{config.(*FilterConfig), site, site.Spec.ChangePathAt(config, nil)}, nil
+			return filterStage{config.(*FilterConfig), site, site.Spec.ChangePathAt(config, nil), steppath.NewTombstoneWarning(site.Spec, config, "filter")}, nil
 		},
 	}
 }
@@ -86,9 +88,10 @@ func (c *FilterConfig) SelectsBy() route.Origin {
 func (c *FilterConfig) Condition() *route.Filter { return c.filter }
 
 type filterStage struct {
-	config *FilterConfig
-	site   connectors.Site
-	path   *route.ChangePath
+	config  *FilterConfig
+	site    connectors.Site
+	path    *route.ChangePath
+	warning *steppath.TombstoneWarning
 }
 
 func (s filterStage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
@@ -98,7 +101,7 @@ func (s filterStage) Open(_ context.Context, claim connectors.Claim) (connectors
 
 	return &filter{
 		expression: c.filter, selector: selector, rejectsTruncate: s.site.Spec.TruncateFilterAt(c, nil),
-		drop: c.OnError == "drop", stop: s.site.OnError == route.OnErrorStop,
+		drop: c.OnError == "drop", stop: s.site.OnError == route.OnErrorStop, warning: s.warning, log: claim.Log,
 	}, nil
 }
 
@@ -108,6 +111,8 @@ type filter struct {
 	selector        *changes.Selector              // nil unless an output applies changes by key
 	rejectsTruncate func(*message.Batch, int) bool // may be nil
 	expression      *route.Filter
+	warning         *steppath.TombstoneWarning // may be nil
+	log             *slog.Logger
 	drop            bool // on_error: drop
 	// stop is true if the route stops at the first bad record. Later messages are then
 	// read again, so they must not count as filtered now (invariant 4).
@@ -130,7 +135,9 @@ func (m *filter) Process(_ context.Context, b *message.Batch) error {
 		if m.drop {
 			err = nil
 		} else if err != nil && b.IsTombstone(i) && m.expression.UsesPayload() {
-			keep, err = changes.MayHaveMatched(m.expression.Outcomes, b, i), nil
+			if keep, err = changes.MayHaveMatched(m.expression.Outcomes, b, i), nil; keep {
+				m.warning.Warn(m.log)
+			}
 		}
 
 		if m.selector != nil {

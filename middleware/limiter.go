@@ -3,11 +3,13 @@ package middleware
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -25,9 +27,11 @@ func limiterType() connectors.MiddlewareType {
 			},
 			Input: true, Output: true,
 		},
-		New: func(config any, _ connectors.Site) (connectors.Stage, error) {
+		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			perSecond := config.(*LimiterConfig).MessagesPerSecond
-			return connectors.StageFunc(func() connectors.Middleware { return newLimiter(perSecond) }), nil
+			isBulk := slices.ContainsFunc(steppath.Through(site.Spec, config), leadsToBulk)
+
+			return connectors.StageFunc(func() connectors.Middleware { return newLimiter(perSecond, isBulk) }), nil
 		},
 	}
 }
@@ -39,7 +43,7 @@ type LimiterConfig struct {
 
 // Summary implements route.Summarizer.
 func (*LimiterConfig) Summary() string {
-	return "Limits the rate of messages, and spreads them evenly: at most a tenth of a second's worth leaves at once. The messages that one record is split into stay together. The limit applies to each partition: a route with 24 partitions can send 24 times as many."
+	return "Limits the rate of messages, and spreads them evenly: at most a tenth of a second's worth leaves at once. Before bulk requests, `pack` and objects, [a second's worth leaves together](../../guides/http.md#stay-within-a-rate-limit). The messages that one record is split into stay together. The limit applies to each partition: a route with 24 partitions can send 24 times as many."
 }
 
 // limiterSlack is the unused time that a slow source may catch up on. It evens out the
@@ -49,16 +53,34 @@ const limiterSlack = 100 * time.Millisecond
 type limiter struct {
 	bucket    *rate.Limiter
 	burst     int
+	portion   int
 	hasLogged bool
 }
 
-func newLimiter(perSecond float64) *limiter {
+// leadsToBulk reports whether the messages of a limiter are sent in bulk. A service that gets them one by one
+// before that keeps its even rate.
+func leadsToBulk(path steppath.Path) bool {
+	for _, step := range path.After {
+		if isBulk := step.Packs || throttle.IsBulk(step.Config); isBulk || step.CallsOut {
+			return isBulk
+		}
+	}
+
+	return false
+}
+
+func newLimiter(perSecond float64, isBulk bool) *limiter {
 	burst := max(1, int(math.Ceil(perSecond*limiterSlack.Seconds())))
-	return &limiter{bucket: rate.NewLimiter(rate.Limit(perSecond), burst), burst: burst}
+	m := &limiter{bucket: rate.NewLimiter(rate.Limit(perSecond), burst), burst: burst, portion: burst}
+	if isBulk {
+		m.portion = int(math.Ceil(perSecond))
+	}
+
+	return m
 }
 
 // Portion implements throttle.Pacer.
-func (m *limiter) Portion() int { return m.burst }
+func (m *limiter) Portion() int { return m.portion }
 
 // Process waits until the last message of the batch is due.
 func (m *limiter) Process(ctx context.Context, b *message.Batch) error {

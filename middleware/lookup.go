@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -113,6 +114,11 @@ func (c *LookupConfig) Validate(route.Side) (errs []error) {
 	}
 
 	return errs
+}
+
+// TakesBulk implements throttle.BulkTaker.
+func (c *LookupConfig) TakesBulk() bool {
+	return !slices.ContainsFunc(c.entries, func(e *LookupEntry) bool { return e.From == nil || !throttle.IsBulk(e.From.Config) })
 }
 
 func (e *LookupEntry) compile() (err error) {

@@ -103,6 +103,7 @@ var stepOutcomes = map[string]string{
 	`lookup: {from: {static: "1"}, into: $}`: "edited edited edited",
 	`mask: [at]`:                             "same bad edited",
 	`metrics: {}`:                            "",
+	`on_tombstone: keep`:                     "same same same",
 	`on_tombstone: skip`:                     "gone same same",
 	`otel: {}`:                               "",
 	`outbox: {}`:                             "fails fails fails",
@@ -333,7 +334,7 @@ func TestDeleteIsRefusedWhereItWouldBecomeARow(t *testing.T) {
 		}
 	}
 
-	for _, step := range []string{"on_tombstone: keep", "on_tombstone: {action: skip, field: id}", "on_tombstone: {}", "set_tombstone: {}", "set_tombstone: a =="} {
+	for _, step := range []string{"on_tombstone: pass", "on_tombstone: {action: keep, field: id}", "on_tombstone: {action: skip, field: id}", "on_tombstone: {}", "set_tombstone: {}", "set_tombstone: a =="} {
 		refused(t, "input", step)
 	}
 

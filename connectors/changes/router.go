@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,6 +22,8 @@ type Router struct {
 	// conditions has the test of each branch, if a switch reads payloads.
 	conditions []route.Condition
 	hasPaths   bool
+	warning    *steppath.TombstoneWarning // may be nil
+	log        *slog.Logger
 
 	mu        sync.Mutex
 	selectors []*Selector     // of each branch of a switch, or nil
@@ -49,6 +52,7 @@ func NewRouter(spec *route.Spec, output route.Composed, node *connectors.Scope, 
 		return nil
 	}
 
+	r.warning, r.log = steppath.NewTombstoneWarning(spec, output, "switch"), log
 	return r
 }
 
@@ -172,7 +176,12 @@ func (r *Router) Share(part, batch *message.Batch, choices []int, branch int) {
 
 	r.spare.Clear()
 	for i := range batch.Len() {
-		if choices == nil || choices[i] == branch || choices[i] < 0 && r.getsTombstone(batch, i, branch) {
+		isUntested := choices != nil && choices[i] < 0 && r.getsTombstone(batch, i, branch)
+		if isUntested {
+			r.warning.Warn(r.log)
+		}
+
+		if choices == nil || choices[i] == branch || isUntested {
 			if !r.hasPaths || r.paths[branch] != nil || !route.IsRemoval(batch, i) {
 				r.spare.AppendFrom(batch, i)
 			}

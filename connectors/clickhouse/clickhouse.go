@@ -142,6 +142,9 @@ func Type() connectors.Type {
 	}
 }
 
+// TakesBulk implements throttle.BulkTaker.
+func (c *Config) TakesBulk() bool { return c.LookupQuery == "" }
+
 func sinkCapabilities(config any) route.SinkCapabilities {
 	c := config.(*Config)
 	capabilities := route.SinkCapabilities{

@@ -259,6 +259,9 @@ func (r *Result) validate(field string, refuse route.Refuser) {
 	refuse(r.Job != nil && strings.Count(r.Job.Poll, "{id}") != 1, field+".job.poll", "must have {id} once", "/tasks/{id}")
 }
 
+// TakesBulk implements throttle.BulkTaker.
+func (c *Config) TakesBulk() bool { return c.Query == nil || !c.Query.PerMessage }
+
 func (c *Config) capabilities() route.SinkCapabilities {
 	if c.Query != nil {
 		return route.SinkCapabilities{Answers: true, OnlyAnswers: true, Durable: true, Locality: route.Shared, Why: "it only answers requests and stores nothing"}

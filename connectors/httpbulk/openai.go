@@ -67,6 +67,9 @@ func (c *Embeddings) Validate(route.Side) (errs []error) {
 // Remarks lists settings that have no effect.
 func (c *Embeddings) Remarks(route.Side) []string { return remarks(c) }
 
+// TakesBulk implements throttle.BulkTaker.
+func (*Embeddings) TakesBulk() bool { return true }
+
 func (c *Embeddings) resolve() *Config {
 	envelope := `{"model":` + quoteJSON(c.Model) + `,"input":{requests}`
 	if c.Dimensions > 0 {

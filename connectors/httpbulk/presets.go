@@ -21,6 +21,9 @@ type service struct {
 	TLS            connectors.TLS `yaml:"tls" doc:"TLS settings."`
 }
 
+// TakesBulk implements throttle.BulkTaker.
+func (*service) TakesBulk() bool { return true }
+
 // config returns the part of an http_bulk configuration that follows from the common keys. name is
 // the scheme that may replace http in the URL.
 func (s *service) config(name, keyHeader, keyPrefix string) *Config {

@@ -48,6 +48,9 @@ func (c *Config) NoteKey(key string) {
 
 func (c *Config) writesParts() bool { return c.NameBy == nameByPosition || c.naming.isChosen }
 
+// TakesBulk implements throttle.BulkTaker. Parts end by roll, whatever the batches are.
+func (c *Config) TakesBulk() bool { return !c.writesParts() }
+
 func (c *Config) sinkCapabilities() route.SinkCapabilities {
 	if c.writesParts() {
 		capabilities := parts.Capabilities(c.locality())

@@ -56,6 +56,19 @@ type Pacer interface {
 	Portion() int
 }
 
+// BulkTaker is the config of an output or a step that may make one request or object of a batch.
+// Small batches would multiply those.
+type BulkTaker interface {
+	// TakesBulk reports whether it does so with these settings.
+	TakesBulk() bool
+}
+
+// IsBulk reports whether a config is a BulkTaker that takes batches as a whole.
+func IsBulk(config any) bool {
+	taker, ok := config.(BulkTaker)
+	return ok && taker.TakesBulk()
+}
+
 // ByLimiter is the cause of a route that its own limiter holds back.
 var ByLimiter = cause.Cause{Kind: cause.Throttled, Side: cause.Step, Object: "limiter"}
 

@@ -17,7 +17,7 @@ import (
 var floors = [][]string{
 	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "scope", "sharing", "staleread", "testkit", "timetext", "version", "wait", "wording"},
 	{"combine", "fault", "message", "panics", "throttle"},
-	{"displaced", "removal", "route", "sqllex"},
+	{"displaced", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},
 	{"lease"},

@@ -68,18 +68,19 @@ func (c *setTombstoneConfig) open(w worker) connectors.Middleware {
 
 const (
 	actionSkip   = "skip"
+	actionKeep   = "keep"
 	actionDelete = "delete"
 )
 
 type onTombstoneConfig struct {
-	Action  string `yaml:"action" required:"true" enum:"skip|delete" doc:"skip: leave tombstones out. delete: delete the row with the tombstone's key."`
+	Action  string `yaml:"action" required:"true" enum:"skip|keep|delete" doc:"skip: leave tombstones out. keep: pass them on, without a warning. delete: delete the row with the tombstone's key."`
 	Field   string `yaml:"field" doc:"With delete: the field that the key stands for. The default is the output's key if that is one field, or the fields of a key that is a JSON object."`
 	KeyType string `yaml:"key_type" default:"json" enum:"json|text|binary_int" doc:"With delete: how keys are written. json: a number, a string in quotes or an object. text: any text, which becomes a string. binary_int: 4 or 8 bytes, as from Kafka's IntegerSerializer and LongSerializer."`
 	inPlace
 }
 
 func (*onTombstoneConfig) Summary() string {
-	return "Skips tombstones with `on_tombstone: skip`, or turns them into deletes with `on_tombstone: delete`. A delete needs an output with a key, such as a SQL table, " +
+	return "Skips tombstones with `on_tombstone: skip`, passes them on with `on_tombstone: keep`, or turns them into deletes with `on_tombstone: delete`. A delete needs an output with a key, such as a SQL table, " +
 		"a MongoDB collection or a search index. See [Tombstones](../routes.md#tombstones)."
 }
 
@@ -90,21 +91,24 @@ func (c *onTombstoneConfig) FromScalar(text string) error {
 
 func (c *onTombstoneConfig) Validate() error {
 	switch {
-	case c.Action != actionSkip && c.Action != actionDelete:
-		return &route.ConfigError{Msg: "must be skip or delete"}
-	case c.Action == actionSkip && (c.Field != "" || c.hasPlainKeys()):
+	case c.Action != actionSkip && c.Action != actionKeep && c.Action != actionDelete:
+		return &route.ConfigError{Msg: "must be skip, keep or delete"}
+	case c.Action != actionDelete && (c.Field != "" || c.hasPlainKeys()):
 		return &route.ConfigError{Msg: "field and key_type need action: delete", Hint: "remove them"}
 	}
 
 	return nil
 }
 
+// DecidesTombstones implements steppath.TombstoneRule.
+func (*onTombstoneConfig) DecidesTombstones() {}
+
 func (c *onTombstoneConfig) hasPlainKeys() bool {
 	return c.KeyType == "text" || c.KeyType == "binary_int"
 }
 
 func (c *onTombstoneConfig) capabilities() route.MiddlewareCapabilities {
-	if c.Action == actionSkip {
+	if c.Action != actionDelete { // a step must declare Drops or Edits, and keep edits nothing
 		return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, ReplaySame: true}
 	}
 
@@ -114,7 +118,7 @@ func (c *onTombstoneConfig) capabilities() route.MiddlewareCapabilities {
 // CheckRoute implements route.RouteChecker. Other outputs would store a delete as a row with only a key.
 func (c *onTombstoneConfig) CheckRoute(spec *route.Spec) []*route.ConfigError {
 	switch path := spec.ChangePathAt(c, nil); {
-	case c.Action == actionSkip:
+	case c.Action != actionDelete:
 	case path == nil || path.IsMixed:
 		return []*route.ConfigError{{
 			Msg:  "delete must lead only to outputs that delete by key",
@@ -152,8 +156,8 @@ func (c *onTombstoneConfig) fieldOn(path *route.ChangePath) string {
 }
 
 func (c *onTombstoneConfig) open(w worker) connectors.Middleware {
-	if c.Action == actionSkip {
-		return &tombstoneSkipper{w}
+	if c.Action != actionDelete {
+		return &tombstoneSkipper{worker: w, keepsAll: c.Action == actionKeep}
 	}
 
 	var payload []byte
@@ -220,10 +224,13 @@ func (c *onTombstoneConfig) appendDelete(dst []byte, field string, key []byte) (
 	return append(dst, '}'), nil
 }
 
-type tombstoneSkipper struct{ worker }
+type tombstoneSkipper struct {
+	worker
+	keepsAll bool
+}
 
 // Process implements connectors.Middleware.
-func (*tombstoneSkipper) Process(_ context.Context, b *message.Batch) error {
-	b.Keep(func(i int) bool { return !b.IsTombstone(i) })
+func (m *tombstoneSkipper) Process(_ context.Context, b *message.Batch) error {
+	b.Keep(func(i int) bool { return m.keepsAll || !b.IsTombstone(i) })
 	return nil
 }

@@ -1,0 +1,51 @@
+// Package steppath lists what a message passes before and after a step, on its way to each output.
+package steppath
+
+import (
+	"slices"
+
+	"github.com/mqbridge/mqb/route"
+)
+
+// Step is a middleware, an output, or the service of a request, which has CallsOut.
+type Step struct {
+	Config any
+	route.MiddlewareCapabilities
+}
+
+// Path is the way from the input to one output. It leaves out the step that was asked for.
+type Path struct{ Before, After []Step }
+
+// Through returns the paths that pass the step with a config. They cover the whole route, even if the spec is
+// one half of an outbox. The steps of a dlq are on no path.
+func Through(spec *route.Spec, config any) (paths []Path) {
+	first, last := spec, spec
+	if spec.Outbox != nil {
+		first, last = spec.Outbox.Intake, spec.Outbox.Drainer
+	}
+
+	for _, leg := range last.Outputs() {
+		steps := appendMiddlewares(nil, &first.Input)
+		for _, output := range slices.Concat(leg.Through, []*route.Endpoint{leg.Endpoint}) {
+			steps = append(appendMiddlewares(steps, output), Step{Config: output.Config})
+			if requester, ok := output.Config.(route.Requester); ok {
+				service := requester.Request()
+				steps = append(appendMiddlewares(steps, service), Step{service.Config, route.MiddlewareCapabilities{CallsOut: true}})
+			}
+		}
+
+		if at := slices.IndexFunc(steps, func(step Step) bool { return step.Config == config }); at >= 0 {
+			paths = append(paths, Path{Before: steps[:at], After: steps[at+1:]})
+		}
+	}
+
+	return paths
+}
+
+func appendMiddlewares(steps []Step, endpoint *route.Endpoint) []Step {
+	for _, m := range slices.Backward(endpoint.Middlewares) {
+		steps = append(steps, Step{m.Config, m.Capabilities()})
+	}
+
+	return steps
+}
