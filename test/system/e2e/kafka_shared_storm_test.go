@@ -24,17 +24,20 @@ type sharedStorm struct {
 	orders  string // the directory of strikes to come
 }
 
+// unsharedRelease is the last release in which each partition has its own producer.
+const unsharedRelease = "62022a7"
+
 var stormNodes = []string{"n1", "n2", "n3"}
 
 // Hazard: partitions that share a producer lose or repeat records when one of them is taken over, when their
-// transaction is cut short, or when a node of the last release, which shares nothing, takes them or hands them over.
+// transaction is cut short, or when a node of an older release, which shares nothing, takes them or hands them over.
 // MQB_STORM_PARTITIONS is their number.
 func TestManyKafkaPartitionsLoseAndDoubleNothingInAStormOfTwoReleases(t *testing.T) {
 	partitions, err := strconv.Atoi(cmp.Or(os.Getenv("MQB_STORM_PARTITIONS"), "300"))
 	fleettest.Must(t, err)
 
 	nodes := fleettest.New(t, fleettest.Hooks)
-	current, previous := nodes.Bin, harness.BuildRelease(t, harness.LastRelease)
+	current, previous := nodes.Bin, harness.BuildRelease(t, unsharedRelease)
 	storm := &sharedStorm{orders: t.TempDir(), numberedTopic: &numberedTopic{t: t, nodes: nodes, from: "orders", to: "copy", partitions: partitions, patience: 6 * time.Minute}}
 	addresses := storm.startBrokers()
 
@@ -42,11 +45,11 @@ func TestManyKafkaPartitionsLoseAndDoubleNothingInAStormOfTwoReleases(t *testing
 	nodes.Env = []string{"MQB_HOOK_DIR=" + storm.orders, "MQB_HOOK_FILE=" + filepath.Join(storm.orders, "struck")}
 	fleettest.Start(t, nodes, stormNodes...)
 	storm.start(addresses, 4*time.Second)
-	storm.step("start with the last release", func() {})
+	storm.step("start with the older release", func() {})
 
 	nodes.Bin = current
 	storm.replace("n1")
-	storm.freeze("n1") // the last release takes over from shared producers
+	storm.freeze("n1") // the older release takes over from shared producers
 	storm.replace("n2")
 	storm.freeze("n3") // and the other way round
 	storm.replace("n3")

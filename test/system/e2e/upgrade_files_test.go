@@ -17,13 +17,16 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// Hazard: after an upgrade, files that have slept or retired get other message ids or names of parts, or the
-// previous release can't continue with them. That release is the judge: it gets the same state and the same lines.
+// sleeplessRelease is the last release whose files neither sleep nor retire.
+const sleeplessRelease = "62022a7"
+
+// Hazard: after an upgrade, files that have slept or retired get other message ids or names of parts, or an
+// older release can't continue with them. That release is the judge: it gets the same state and the same lines.
 func TestUpgradeKeepsTheIdsAndPartsOfFiles(t *testing.T) {
 	const files, awake = 140, 128
 	f := fleettest.New(t, fleettest.Hooks)
 	f.TTL = 10 * time.Second
-	current, previous := f.Bin, harness.BuildRelease(t, harness.LastRelease)
+	current, previous := f.Bin, harness.BuildRelease(t, sleeplessRelease)
 	in, out, away := filepath.Join(f.Dir, "in"), filepath.Join(f.Dir, "out"), filepath.Join(f.Dir, "away")
 	fleettest.Must(t, os.Mkdir(in, 0o700))
 
