@@ -9,7 +9,7 @@ import (
 )
 
 // LastRelease is the commit of the last release.
-const LastRelease = "62022a7"
+const LastRelease = "d8d6d1f"
 
 // BuildRelease returns the directory of mqbd and mqbctl as they were at a commit.
 func BuildRelease(t testing.TB, commit string) string {

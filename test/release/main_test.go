@@ -10,7 +10,7 @@
 // Each archive in state has the files and databases of a route in which the release was killed, and the outputs
 // after the release had continued from there. The present build must write the same. Stored routes contain
 // paths and addresses, so the test works in /tmp/mqb-release and forwards 127.0.77.1 to its servers. It
-// replaces inodes and the id of the Kafka cluster in the records.
+// replaces inodes, times of creation and the id of the Kafka cluster in the records.
 //
 // results.tar.gz has each example and documented route of the release, and what its mqbctl wrote for the same
 // untidy records. The present build must write the same, unless exceptions.txt lists the new result. Each route

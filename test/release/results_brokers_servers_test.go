@@ -55,6 +55,10 @@ func (r *trial) sendLive(isSubscribed func() bool, send func()) {
 func adaptKafka(r *trial, e endpoint) {
 	broker, topic := harness.Kafka(r.t), e.name+"."+e.text("topic")
 	e.keys["url"], e.keys["topic"] = broker.Addr, topic
+	if pattern, ok := strings.CutPrefix(topic, e.name+".^"); ok {
+		e.keys["topic"], topic = "^"+e.name+`\.`+pattern, e.name+".shop.orders"
+	}
+
 	if e.isSet("consumer_options") {
 		r.t.Fatalf("consumer_options may name other servers (list the route in %s)", notRunFile)
 	}
@@ -240,6 +244,23 @@ func adaptRedis(r *trial, e endpoint) {
 	default:
 		r.betweenRuns = send
 	}
+}
+
+// adaptRedisKeys shows the keys of an output. A lookup finds none.
+func adaptRedisKeys(r *trial, e endpoint) {
+	t, own := r.t, harness.StartRedis(r.t)
+	e.keys["url"] = own.URL()
+	r.addOutput("keys", func() string {
+		prefix, _, _ := strings.Cut(e.text("key"), "$")
+		keys, err := own.Must(t, "KEYS", prefix+"*").AsStrSlice()
+		must(t, err)
+
+		return sortedLines(lists.Map(keys, func(key string) string {
+			value, err := own.Must(t, "GET", key).ToString()
+			must(t, err)
+			return maskResult(key + " " + value)
+		}))
+	})
 }
 
 func adaptMQTT(r *trial, e endpoint) {

@@ -56,6 +56,10 @@ func (f fixture) addDocument(t *testing.T, name, document string) {
 		}
 
 		if match[4] != "" {
+			if side == "" { // a row of another table
+				continue
+			}
+
 			text = side + ":\n  " + match[4]
 		}
 

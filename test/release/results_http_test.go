@@ -23,6 +23,11 @@ import (
 
 // adaptHTTP calls an input, and gives an output a mock that notes its requests.
 func adaptHTTP(r *trial, e endpoint) {
+	if e.isSet("read") {
+		adaptPages(r, e)
+		return
+	}
+
 	if e.isInput {
 		adaptListener(r, e)
 		return
@@ -49,6 +54,22 @@ func adaptHTTP(r *trial, e endpoint) {
 		defer mu.Unlock()
 		return sortedLines(requests)
 	})
+}
+
+// adaptGet gives the URL of a lookup the mock of an output.
+func adaptGet(r *trial, e endpoint) {
+	service := endpoint{keys: object{"url": e.keys["get"]}}
+	adaptHTTP(r, service)
+	e.keys["get"] = service.keys["url"]
+}
+
+// adaptPages serves all records as one page.
+func adaptPages(r *trial, e endpoint) {
+	mock := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "["+strings.Join(jsonRecords(), ",")+"]")
+	}))
+	r.t.Cleanup(mock.Close)
+	e.keys["url"] = mock.URL
 }
 
 // mockAnswer is how a service accepts the lines of a request.

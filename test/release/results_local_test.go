@@ -18,6 +18,7 @@ import (
 var localAdapters = adapters{
 	"file": adaptFile, "sqlx": func(r *trial, e endpoint) { adaptTable(r, e, newSQLite(r, e)) },
 	"http": adaptHTTP, "http_bulk": adaptHTTP, "elasticsearch": adaptHTTP, "meilisearch": adaptHTTP, "qdrant": adaptHTTP, "typesense": adaptHTTP,
+	"get":       adaptGet,
 	"websocket": adaptWithPeer, "grpc": adaptWithPeer, "zeromq": adaptWithPeer, "memory": adaptWithPeer,
 }
 

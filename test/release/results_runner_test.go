@@ -73,7 +73,7 @@ var (
 	endpointCount atomic.Int64
 	// addressless types have no address of their own.
 	addressless  = []string{"fanout", "switch", "request", "response", "reader", "sequence", "static", "null"}
-	addressKey   = regexp.MustCompile(`"\w*(?:url|store)":"([^"]*)"`)
+	addressKey   = regexp.MustCompile(`"(?:\w*url|\w*store|get)":"([^"]*)"`)
 	localAddress = regexp.MustCompile(`^(output$|sqlite://|(\w+://)?([^/]*@)?127\.0\.0\.1:|s3://.*endpoint=http%3A%2F%2F127\.0\.0\.1%3A)`)
 	variableName = regexp.MustCompile(`\$\{(?:secret:env:)?([A-Z0-9_]+)`)
 	serverURL    = regexp.MustCompile(`(postgres|mysql|s3)://|DATABASE_URL`)

@@ -26,7 +26,7 @@ func TestRoutesWithServersWriteWhatTheReleaseWrote(t *testing.T) {
 		"postgres_cdc": adaptCapture, "mysql_cdc": adaptCapture, "sync": adaptSync, "clickhouse": adaptClickHouse, "mongodb": adaptMongo,
 		"object_store": adaptObjectStore, "store": adaptStore, "checkpoint_store": adaptStore, "outbox": adaptStore,
 		"kafka": adaptKafka, "schema_registry": adaptRegistry, "nats": adaptNATS, "redis_streams": adaptRedis, "mqtt": adaptMQTT,
-		"amqp": adaptAMQP, "aws": adaptSQS, "ibmmq": adaptIBMMQ,
+		"amqp": adaptAMQP, "aws": adaptSQS, "ibmmq": adaptIBMMQ, "redis_keys": adaptRedisKeys,
 	})
 }
 

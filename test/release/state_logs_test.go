@@ -74,7 +74,7 @@ func (l logReaders) begin(s *site) {
 
 func (l logReaders) resume(s *site, results fixture) {
 	for _, table := range l.captures {
-		s.ctl(0, nil, captureArgs(table)...)
+		s.ctl(0, nil, ownRun(table)...)
 	}
 
 	for _, table := range syncTables {
@@ -93,8 +93,6 @@ func (l logReaders) resume(s *site, results fixture) {
 	}
 }
 
-func captureArgs(table string) []string { return []string{"run", table + ".yaml", "--data-dir", table} }
-
 func interruptCapture(s *site, source loggedServer, table string) {
 	output := "out-" + table + ".db"
 	harness.SQLiteExec(s.t, s.path(output), createOrders)
@@ -103,11 +101,11 @@ func interruptCapture(s *site, source loggedServer, table string) {
 
 	source.insert(s.t, table, 1, 1)
 	if table == "in_transaction" {
-		s.ctl(0, nil, captureArgs(table)...)
+		s.ctl(0, nil, ownRun(table)...)
 	}
 
 	source.insert(s.t, table, 2, firstRecords)
-	s.ctl(-1, killAt("tx.committed@2"), captureArgs(table)...)
+	s.ctl(-1, killAt("tx.committed@2"), ownRun(table)...)
 	if rows := harness.SQLiteValue[int](s.t, s.path(output), "SELECT count(*) FROM orders"); rows <= 1 || rows >= firstRecords {
 		s.t.Fatalf("%s was killed after %d rows, which is not in the middle", table, rows)
 	}

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/raft"
 	"github.com/mqbridge/mqb/test/harness"
@@ -35,6 +37,12 @@ func (s *site) identities() map[string]string {
 		}
 	}
 
+	// A drop folder tells the files of one name apart by their times of creation. It takes 0 for unknown.
+	var input unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, s.path("in.jsonl"), 0, unix.STATX_BTIME, &input) == nil {
+		identities["birth"] = fmt.Sprintf(":%d:", input.Btime.Sec*1e9+int64(input.Btime.Nsec))
+	}
+
 	if broker, ok := s.servers["KAFKA"].(interface{ clusterID(t *testing.T) string }); ok {
 		identities["kafka"] = broker.clusterID(s.t)
 	}
@@ -42,8 +50,8 @@ func (s *site) identities() map[string]string {
 	return identities
 }
 
-// relocator makes the only change to a recorded state: a restored file has another inode, and a
-// new broker another cluster id. It edits the text, so that no present code encodes an old record.
+// relocator makes the only change to a recorded state: a restored file has another inode and time of
+// creation, and a new broker another cluster id. It edits the text, so that no present code encodes an old record.
 type relocator struct {
 	t        *testing.T
 	replacer *strings.Replacer
@@ -106,7 +114,7 @@ func (s *site) raftDirs() []string {
 // relocateFiles relocates the records in the embedded coordinator, in SQLite and in a file store.
 func (s *site) relocateFiles(moved relocator) {
 	for _, dir := range s.raftDirs() {
-		rewriteRaft(s.t, dir, s.onNode, moved.apply)
+		rewriteRaft(s.t, dir, moved.apply)
 	}
 
 	for name, data := range readTree(s.t, s.dir) {
@@ -136,9 +144,9 @@ func rewriteSQLite(t *testing.T, path string, rewrite func([]byte) []byte) {
 }
 
 // rewriteRaft is rewriteKeys for the directory of a node, or of mqbctl.
-func rewriteRaft(t *testing.T, dir string, isNode bool, rewrite func([]byte) []byte) []byte {
+func rewriteRaft(t *testing.T, dir string, rewrite func([]byte) []byte) []byte {
 	options := raft.Options{Cluster: "local", Node: "local", Advertise: "local", DataDir: dir, Log: slog.New(slog.DiscardHandler)}
-	if isNode {
+	if strings.Contains(dir, "/"+nodeName+"/") {
 		options.Cluster, options.Node, options.Advertise = "mqb", nodeName, fmt.Sprintf("127.0.0.1:%d", harness.FreePort(t))
 	}
 

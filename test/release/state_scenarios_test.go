@@ -27,6 +27,8 @@ type scenario struct {
 	sqlBefore, sqlAfter map[string]string
 	// copies is how many outputs get each record, if more than one.
 	copies int
+	// hasNoRecords is set if the routes only wait for input.
+	hasNoRecords bool
 
 	onNode, viaBackup bool
 	coordinator       string
@@ -107,7 +109,8 @@ func uncommittedEnd(name, middlewares, output string) scenario {
 func scenarios() []scenario {
 	return slices.Concat(fileScenarios(), coordinatorScenarios(), storeScenarios(), middlewareScenarios(), legScenarios(), letterScenarios(), copyScenarios(),
 		folderScenarios(), outboxScenarios(), replayScenarios(), onceScenarios(), logScenarios(), defaultScenarios(),
-		ruleScenarios(), moveScenarios(), asideScenarios())
+		ruleScenarios(), moveScenarios(), asideScenarios(), successorScenarios(), sleepScenarios(), indexScenarios(), scheduleScenarios(),
+		pageScenarios(), kafkaScenarios(), connectorScenarios())
 }
 
 func fileScenarios() (list []scenario) {

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/redis/rueidis"
@@ -45,6 +46,7 @@ func TestStateInServersContinuesToTheEnd(t *testing.T) {
 	for name, open := range map[string]func(t *testing.T, scenario string, addresses *forwarder) server{
 		"POSTGRES": openPostgres, "MYSQL": openMySQL, "MONGODB": openMongo, "REDIS": openRedis, "S3": openS3, "KAFKA": kafkaOpener(t), "ETCD": openEtcd,
 		"CLICKHOUSE": openClickHouse, "WAL": openWAL, "BINLOG": openBinlog, "OPLOG": openOplog,
+		"ORIGIN": clusterOpener(17013), "MIRROR": clusterOpener(17014), "API": openAPI,
 	} {
 		kinds[name] = func(t *testing.T, scenario string) server { return open(t, scenario, addresses) }
 	}
@@ -255,9 +257,11 @@ type redisServer struct {
 	client rueidis.Client
 }
 
-func openRedis(t *testing.T, _ string, addresses *forwarder) server {
+var redisPorts = map[string]int{"deduplication-redis": 17004, "fence-redis": 17015}
+
+func openRedis(t *testing.T, scenario string, addresses *forwarder) server {
 	own := harness.StartRedis(t)
-	return redisServer{forwardURL(t, addresses, 17004, own.URL()), own.Client(t)}
+	return redisServer{forwardURL(t, addresses, redisPorts[scenario], own.URL()), own.Client(t)}
 }
 
 func (s redisServer) dump(t *testing.T) []byte {
@@ -371,6 +375,10 @@ type kafkaRecord struct {
 	Partition  int32
 	Key, Value []byte
 	Headers    []kgo.RecordHeader
+
+	// A dump lacks these.
+	offset int64
+	time   time.Time
 }
 
 // committedRecords reads topics up to their first open transaction.
@@ -393,7 +401,7 @@ func (s kafkaServer) committedRecords(t *testing.T, topics ...string) (records [
 			remaining -= r.Offset + 1 - reached[partition]
 			reached[partition] = r.Offset + 1
 			if !r.Attrs.IsControl() {
-				records = append(records, kafkaRecord{r.Topic, r.Partition, r.Key, r.Value, r.Headers})
+				records = append(records, kafkaRecord{r.Topic, r.Partition, r.Key, r.Value, r.Headers, r.Offset, r.Timestamp})
 			}
 		}
 	}

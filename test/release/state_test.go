@@ -213,7 +213,7 @@ func (s *site) checkStored(recorded fixture) {
 	}
 
 	for _, dir := range s.raftDirs() {
-		stored = append(stored, rewriteRaft(s.t, dir, s.onNode, func(value []byte) []byte { return value })...)
+		stored = append(stored, rewriteRaft(s.t, dir, func(value []byte) []byte { return value })...)
 	}
 
 	for _, field := range encodedField.FindAllSubmatch(stored, -1) {
@@ -263,7 +263,10 @@ func (s *site) continueFrom(recorded fixture) fixture {
 	}
 
 	results.add("", s.results())
-	s.checkRecords(results)
+	if !s.hasNoRecords {
+		s.checkRecords(results)
+	}
+
 	return results
 }
 
@@ -277,6 +280,9 @@ func (s *site) runCommand(wantCode int, env []string, copyFlags ...string) {
 
 	s.ctl(wantCode, append([]string{"SIDE=left"}, env...), args...)
 }
+
+// ownRun returns the arguments that run NAME.yaml with a data directory of the same name.
+func ownRun(name string) []string { return []string{"run", name + ".yaml", "--data-dir", name} }
 
 func killAt(hook string) []string { return []string{"MQB_HOOK=" + hook + "=kill"} }
 
