@@ -455,7 +455,8 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 	}
 
 	if rt.output == nil {
-		claim.Record, claim.Removals.Displaced = legs[0].claim.Record, legs[0].claim.Removals.Displaced
+		claim.Record = legs[0].claim.Record
+		removal.SetDisplaced(&claim.Removals, removal.Displaced(legs[0].claim.Removals))
 	}
 
 	next := claim.Record
@@ -471,7 +472,7 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 // openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
 func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
-	l.claim.Removals.Displaced = displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
+	removal.SetDisplaced(&l.claim.Removals, displaced.Load(l.claim.Leg, l.claim.Record.Displaced))
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
 		return err

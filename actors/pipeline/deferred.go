@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -321,7 +322,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 
 	next := c.record.stored
 	next.Position, next.Verdicts = c.end, c.record.verdictsAfter(c.end)
-	next.Displaced = c.out.Claim.Removals.Displaced.Encode()
+	next.Displaced = removal.Displaced(c.out.Claim.Removals).Encode()
 	if state != nil {
 		next.SinkState = state
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -331,7 +332,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		}
 
 		if err == nil {
-			next.Displaced = c.out.Claim.Removals.Displaced.Encode() // as the output has stored it
+			next.Displaced = removal.Displaced(c.out.Claim.Removals).Encode() // as the output has stored it
 			c.record.stored = next
 			c.record.dropPassedVerdicts(open.end)
 			c.out.Stats.countDurable(open.tally)

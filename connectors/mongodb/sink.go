@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -65,7 +66,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 }
 
 func (t *target) newWriter(claim connectors.Claim) *writer {
-	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, displaced: claim.Removals.Displaced.Of(claim.Leg), life: wait.NewLifetime()}
+	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, displaced: removal.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert

@@ -26,9 +26,16 @@ type Run struct {
 	IsCaptured bool
 	// Derived counts the removals. It is nil unless the run is that of a partition.
 	Derived *atomic.Int64
-	// Displaced has the rows whose delete or move must spare the row that has taken their key. It is nil for the steps.
-	Displaced *displaced.Rows
+
+	displaced *displaced.Rows
 }
+
+// Displaced returns the rows whose delete or move must spare the row that has taken their key. It is nil for the steps.
+// It is not a method, since Run has a public alias.
+func Displaced(r Run) *displaced.Rows { return r.displaced }
+
+// SetDisplaced sets what Displaced returns.
+func SetDisplaced(r *Run, rows *displaced.Rows) { r.displaced = rows }
 
 // ForTable returns the run of one table that a template names, which has a Capture of its own.
 func (r Run) ForTable() Run {

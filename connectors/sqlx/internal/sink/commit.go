@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -100,8 +101,8 @@ type committer struct {
 }
 
 func newCommitter(d driver, state *sessionState, out *output.Output, claim connectors.Claim) committer {
-	claim.Removals.Displaced = claim.Removals.Displaced.Of(claim.Leg) // the tables of a template get this claim
-	return committer{driver: d, state: state, out: out, claim: claim, displaced: claim.Removals.Displaced}
+	removal.SetDisplaced(&claim.Removals, removal.Displaced(claim.Removals).Of(claim.Leg)) // the tables of a template get this claim
+	return committer{driver: d, state: state, out: out, claim: claim, displaced: removal.Displaced(claim.Removals)}
 }
 
 func (c *committer) newRowEncoder(to *encode.Target) tx.Encoder {
