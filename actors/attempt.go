@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -20,8 +19,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/displaced"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -122,15 +123,13 @@ func (a *attempt) runAlone(ctx context.Context, work func(*attempt, context.Cont
 func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	a.view.input.Store(nil)
 	out.secrets = a.route.Spec.SecretsVersion()
-	func() {
-		defer func() {
-			if v := recover(); v != nil {
-				out.err = &connectors.Error{Class: connectors.ClassBug, Err: &pipeline.PanicError{Value: v, Stack: debug.Stack()}}
-			}
-		}()
-		out.err = a.acquireAndRun(ctx, &out)
-	}()
-	out.class = connectors.Classify(out.err)
+	out.err = panics.Guard(func() error { return a.acquireAndRun(ctx, &out) })()
+	if out.class = connectors.Classify(out.err); out.class == connectors.ClassBug {
+		// Connectors mask their errors, but a panic passes that by.
+		out.err = fault.Reword(out.err, func(text string) string { return a.route.Spec.MaskText(text) })
+		a.node.engine.panics.count(place{inRun, a.route.Name, a.want.Partition.ID})
+	}
+
 	a.view.setWhomToAsk(nil)
 	if out.isFailure() {
 		out.cause, out.retryConnected = a.node.cfg.Registry.Diagnose(out.err), a.retry.isRetry && !a.couldNotConnect && !out.progressed
@@ -189,9 +188,8 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 		cancel(lease.ErrGateClosed)
 	}
 
-	var panicked *pipeline.PanicError
 	switch {
-	case err == nil || errors.Is(err, checkpoint.ErrFenced) || errors.As(err, &panicked):
+	case err == nil || errors.Is(err, checkpoint.ErrFenced) || errors.As(err, new(*panics.PanicError)):
 		return err
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

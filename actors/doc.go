@@ -5,12 +5,29 @@
 //	                                     └ one attempt at a time: a goroutine group
 //
 // Actors only exchange small control messages. Each names the attempt it belongs to. Payload
-// never passes through a mailbox. We don't use the engine's supervision: its restart limit
-// ends the process, its mailboxes are unbounded, and its Poison loses messages. Instead,
-// actors recover their own panics, do no I/O, and stop work with contexts. The ID of an actor
-// is never reused.
+// never passes through a mailbox. Actors do no I/O, and stop work with contexts. The ID of an
+// actor is never reused.
 //
 // The package is part of mqb's engine. To run routes in a program, use the package mqb.
+//
+// # Supervision
+//
+// We don't use hollywood's supervision: its restart limit ends the process, and its Poison loses messages.
+// Instead, each actor has a life, which is a context within that of its parent. The parent of the top actor is the Node.
+//
+//  1. A panic in a message, or in a goroutine of the actor, ends its life and those of all actors below it.
+//     None of them gets another message.
+//  2. Their attempts drain as in a hand-off, with the same deadlines. Each partition then deletes its owner key.
+//     It asks the coordinator for that key, because its own state may be wrong.
+//  3. The actor that has panicked backs off. The pause doubles with each panic in a row, and Timing.Intensity
+//     panics make it a quarantine. A row ends when an actor lives for Timing.Period.
+//  4. The parent starts a new actor from the assignments that the node has read from the coordinator.
+//
+// The first three steps need no message, so a further panic can't prevent them. A new actor of a partition
+// waits until the old one has gone. A partition that is wedged thus delays only itself.
+//
+// A panic in a run, or in work that it shares with other runs, is an error of class bug (internal/panics).
+// It ends the run, and the actor retries as after other errors.
 //
 // # States of a partition
 //

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -104,6 +105,8 @@ func (a *attempt) describeEnd(out *outcome) string {
 			return endAsleep
 		case a.drainsForSleep():
 			return "released: the input changed before the partition could sleep"
+		case errors.Is(context.Cause(a.drain), errPanicked):
+			return "released: " + errPanicked.Error()
 		case out.promisesKept:
 			return "released: the parts of an older generation are finished"
 		}

@@ -3,7 +3,6 @@ package actors
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -63,18 +62,23 @@ func TestManyPartitionsAreAcquiredInTurns(t *testing.T) {
 	})
 }
 
+// counting is an actor that counts its messages.
+type counting struct{ messages *atomic.Int64 }
+
+func (c counting) receive(*process, any) { c.messages.Add(1) }
+
 // Hazard: each new partition wakes all others, so the cost grows with the square of their number.
 func TestOnlyPartitionsWithAChangeAreWoken(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		engine, err := newEngine(slog.New(slog.DiscardHandler))
+		engine, err := newEngine(&Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		var woken atomic.Int64
-		child := engine.spawn("partition", func(pid, any) { woken.Add(1) })
-		actor := &routeActor{node: &Node{engine: engine}, children: map[string]*partitionChild{"a": {pid: child}, "b": {pid: child}}}
+		child := engine.spawn(t.Context(), place{kind: inPartition}, counting{&woken}, nil)
+		actor := &routeActor{node: &Node{engine: engine}, children: map[string]*partitionChild{"a": {process: child}, "b": {process: child}}}
 
 		for _, step := range []struct {
 			what                    string

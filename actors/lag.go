@@ -193,15 +193,15 @@ func (l *lagMeters) measureRoutes(ctx context.Context, targets map[runtimeKey][]
 		list, wanted := targets[key]
 		if !wanted {
 			delete(l.routes, key)
-			meter.close()
+			l.node.engine.panics.survive(meter.close)
 			continue
 		}
 
 		if meter.tryStart(list) {
-			go func() {
+			go l.node.engine.panics.survive(func() {
 				defer meter.finishMeasurement()
 				meter.measureLag(ctx, list)
-			}()
+			})
 		}
 	}
 }
@@ -247,9 +247,9 @@ func (m *lagMeter) close() {
 }
 
 func (m *lagMeter) closeSource() {
-	if m.source != nil {
-		_ = m.source.Close()
+	if source := m.source; source != nil {
 		m.source = nil
+		_ = source.Close()
 	}
 }
 
@@ -259,11 +259,6 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	log := m.meters.node.cfg.Log.With("route", m.route.Name)
-	defer func() {
-		if v := recover(); v != nil {
-			log.Error("the source panicked while its lag was measured", "panic", v)
-		}
-	}()
 
 	source, err := m.openSource()
 	if source == nil || err != nil {

@@ -114,7 +114,8 @@ func (t *Timing) defaults() {
 type Node struct {
 	cfg      Config
 	engine   *engine
-	root     pid
+	root     atomic.Pointer[process]
+	tree     wait.Lifetime // the parent of all actors
 	runtimes *runtimes
 	lags     *lagMeters
 	ctx      context.Context // parent of all attempts' contexts
@@ -143,7 +144,7 @@ type partitionKey struct{ route, partition string }
 // New starts the actors, without any partitions.
 func New(cfg Config) (*Node, error) {
 	cfg.Timing.defaults()
-	e, err := newEngine(cfg.Log)
+	e, err := newEngine(&cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -158,14 +159,26 @@ func New(cfg Config) (*Node, error) {
 		go node.cfg.Outages.Run(node.ctx)
 	}
 
-	a := &nodeActor{node: node, children: map[string]*routeChild{}}
-	node.root = e.spawn("node", a.receive)
+	node.tree = wait.NewLifetime()
+	node.startRoot(nil)
 	node.lags = &lagMeters{node: node, routes: map[runtimeKey]*lagMeter{}}
 	if cfg.MeasureLag > 0 {
 		go node.lags.measureLoop(node.ctx, cfg.MeasureLag)
 	}
 
 	return node, nil
+}
+
+// startRoot starts the top actor, and replaces it after each panic. It is the parent of that actor.
+func (n *Node) startRoot(predecessor *process) {
+	if n.tree.Err() != nil {
+		return
+	}
+
+	root := n.engine.spawn(n.tree, place{kind: inNode}, &nodeActor{node: n, children: map[string]*routeChild{}}, predecessor)
+	n.root.Store(root)
+	context.AfterFunc(root.gone, func() { n.startRoot(root) })
+	root.send(reconcile{})
 }
 
 // SetDesired replaces the partitions that this node should run. It acquires new ones, and
@@ -180,7 +193,7 @@ func (n *Node) SetDesired(routes map[string]Route, want []Desired) {
 	}
 
 	n.mu.Unlock()
-	n.engine.send(n.root, reconcile{})
+	n.root.Load().send(reconcile{})
 }
 
 // Status lists the partitions that this node runs or tries to run.
@@ -240,34 +253,27 @@ func (n *Node) Changed() <-chan struct{} {
 	return n.changed.Changed()
 }
 
-func (n *Node) addView(view *partitionView) {
-	n.mu.Lock()
-	n.views[view.key] = view
-	n.mu.Unlock()
-	n.changed.Notify()
-}
-
+// dropView passes on the counters of a partition that leaves. The view goes even if that panics.
 func (n *Node) dropView(view *partitionView) {
-	run := view.runInfo()
-	if view.isAsleep.Load() {
+	var run Run
+	defer func() {
+		defer n.changed.Notify()
+		n.mu.Lock()
+		defer n.mu.Unlock()
+
+		delete(n.views, view.key)
+		if run.Sleeps > 0 {
+			n.addSleeper(view, run)
+		}
+	}()
+
+	if run = view.runInfo(); view.isAsleep.Load() {
 		run.Sleeps = 1
 	}
 
 	if n.cfg.OnLeave != nil {
 		n.cfg.OnLeave(run) // before Stop can notice that the partition is gone
 	}
-
-	n.mu.Lock()
-	if run.Sleeps > 0 {
-		n.addSleeper(view, run)
-	}
-
-	if n.views[view.key] == view {
-		delete(n.views, view.key)
-	}
-
-	n.mu.Unlock()
-	n.changed.Notify()
 }
 
 // Stop drains and releases all partitions. When ctx ends, it cancels the remaining ones.
@@ -277,7 +283,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	n.stopped = true
 	n.routes, n.desired = nil, nil
 	n.mu.Unlock()
-	n.engine.send(n.root, reconcile{})
+	n.root.Load().send(reconcile{})
 	err := n.waitUntilEmpty(ctx)
 	n.cancel()
 	if err != nil {
@@ -288,7 +294,7 @@ func (n *Node) Stop(ctx context.Context) error {
 		}
 	}
 
-	n.engine.removeActor(n.root)
+	n.tree.End()
 	n.runtimes.close()
 	if err != nil {
 		return fmt.Errorf("drain: cancelled %d partitions without releasing them: %w", len(n.Status()), err)
@@ -318,96 +324,6 @@ func (n *Node) waitUntilEmpty(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// Messages of nodeActor and routeActor.
-type (
-	// reconcile says that the desired partitions have changed.
-	reconcile struct{}
-	// routeWanted lists the desired partitions of a route. seq numbers the messages to one
-	// child.
-	routeWanted struct {
-		route Route
-		want  map[string]Desired
-		seq   uint64
-	}
-	// routeGone says that a child has no partitions left after the routeWanted with this
-	// seq. If a later routeWanted was sent meanwhile, it is stale.
-	routeGone struct {
-		route string
-		pid   pid
-		seq   uint64
-	}
-	// partitionGone says that a child has released its partition and can be removed.
-	partitionGone struct {
-		partition string
-		pid       pid
-	}
-)
-
-type nodeActor struct {
-	node     *Node
-	children map[string]*routeChild
-}
-
-type routeChild struct {
-	pid pid
-	seq uint64 // number of the last routeWanted
-}
-
-func (a *nodeActor) receive(self pid, msg any) {
-	node := a.node
-	switch msg := msg.(type) {
-	case reconcile:
-		node.mu.Lock()
-		routes, want := node.routes, node.desired
-		node.mu.Unlock()
-		byRoute := map[string]routeWanted{}
-		for _, desired := range want {
-			r, ok := routes[desired.Route]
-			if !ok {
-				continue
-			}
-
-			wanted, ok := byRoute[desired.Route]
-			if !ok {
-				wanted = routeWanted{route: r, want: map[string]Desired{}}
-				byRoute[desired.Route] = wanted
-			}
-
-			wanted.want[desired.Partition.ID] = desired
-		}
-
-		for name, wanted := range byRoute {
-			child, ok := a.children[name]
-			if !ok {
-				r := &routeActor{node: node, parent: self, name: name, children: map[string]*partitionChild{}}
-				child = &routeChild{pid: node.engine.spawn("route/"+name, r.receive)}
-				a.children[name] = child
-			}
-
-			a.sendWanted(child, wanted)
-		}
-
-		for name, child := range a.children {
-			if _, ok := byRoute[name]; !ok {
-				a.sendWanted(child, routeWanted{route: Route{Name: name}})
-			}
-		}
-	case routeGone:
-		// Keep a child that got a new routeWanted after it sent this. If it was replaced by a
-		// new child, its partitions could run twice.
-		if c := a.children[msg.route]; c != nil && c.pid == msg.pid && c.seq == msg.seq {
-			delete(a.children, msg.route)
-			node.engine.removeActor(msg.pid)
-		}
-	}
-}
-
-func (a *nodeActor) sendWanted(c *routeChild, wanted routeWanted) {
-	c.seq++
-	wanted.seq = c.seq
-	a.node.engine.send(c.pid, wanted)
 }
 
 // enterPartition waits until no other attempt at the partition runs in this process. ok is

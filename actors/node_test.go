@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/null"
+	"github.com/mqbridge/mqb/internal/hook/actorhook"
 	"github.com/mqbridge/mqb/internal/partcount"
 	"github.com/mqbridge/mqb/lease"
 	leasememory "github.com/mqbridge/mqb/lease/memory"
@@ -28,15 +30,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fault is a middleware with an injected function.
-type fault struct {
+// faultyStep is a middleware with an injected function.
+type faultyStep struct {
 	process func(ctx context.Context, batch *message.Batch) error
 }
 
-func (f *fault) Process(ctx context.Context, batch *message.Batch) error {
+func (f *faultyStep) Process(ctx context.Context, batch *message.Batch) error {
 	return f.process(ctx, batch)
 }
-func (f *fault) Close() error { return nil }
+func (f *faultyStep) Close() error { return nil }
 
 type bench struct {
 	t       *testing.T
@@ -51,6 +53,10 @@ type bench struct {
 	want    []Desired
 	fault   atomic.Pointer[func(ctx context.Context, batch *message.Batch) error]
 	frozen  atomic.Int64 // nanoseconds by which the clock of the lease has jumped
+	atPoint atomic.Pointer[func(actorhook.Point)]
+
+	mu     sync.Mutex
+	events []Event
 }
 
 type faultConfig struct{}
@@ -74,7 +80,7 @@ func setup(t *testing.T, timing Timing, more ...func([]connectors.Type) []connec
 			}},
 		New: func(any, connectors.Site) (connectors.Stage, error) {
 			return connectors.StageFunc(func() connectors.Middleware {
-				return &fault{func(ctx context.Context, m *message.Batch) error { return (*b.fault.Load())(ctx, m) }}
+				return &faultyStep{func(ctx context.Context, m *message.Batch) error { return (*b.fault.Load())(ctx, m) }}
 			}), nil
 		},
 	}})
@@ -92,9 +98,16 @@ func setup(t *testing.T, timing Timing, more ...func([]connectors.Type) []connec
 	done := make(chan struct{})
 	go func() { defer close(done); _ = b.session.Run(ctx) }()
 	b.owners = lease.NewOwners(b.c, b.keys, "n1", "i1", b.session)
+	scope := new(connectors.Scope)
+	actorhook.Of(scope).At = func(point actorhook.Point) {
+		if at := b.atPoint.Load(); at != nil {
+			(*at)(point)
+		}
+	}
+
 	b.node, err = New(Config{Name: "n1", Instance: "i1", ClusterName: "test", ClusterUID: "uid", Coordinator: b.c, Keys: b.keys,
 		Owners: b.owners, Session: b.session, Registry: b.reg, Budget: message.NewBudget(64 << 20), Log: log, Timing: timing, MeasureLag: 20 * time.Millisecond,
-		Env: connectors.Env{Node: "n1", DataDir: b.dir, Budget: message.NewBudget(64 << 20)}})
+		Env: connectors.Env{Node: "n1", DataDir: b.dir, Budget: message.NewBudget(64 << 20), Scope: scope}, Observe: b.observe})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +125,13 @@ func setup(t *testing.T, timing Timing, more ...func([]connectors.Type) []connec
 		_ = b.c.Close()
 	})
 	return b
+}
+
+func (b *bench) observe(event Event) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.events = append(b.events, event)
 }
 
 type testWriter struct{ t *testing.T }

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/staleread"
 )
 
@@ -19,6 +20,8 @@ type fenceReader interface {
 
 // watchPermit cancels the run, whatever it is doing, when it has waited too long for its lease, or has a successor.
 func (a *attempt) watchPermit(cancel context.CancelCauseFunc) {
+	defer panics.Recover(cancel)
+
 	if err := a.permit.Watch(func(ctx context.Context) error { return a.checkFence(ctx) }); err != nil {
 		cancel(err)
 	}

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math/rand/v2"
+	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
-
-	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cpu"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -65,19 +63,21 @@ func (s partitionState) isResting() bool { return s < stateLeaving }
 // after failures, first with back-off, then from quarantine. It stops an attempt softly
 // first, then cancels it.
 type partitionActor struct {
-	node   *Node
-	parent pid
-	self   pid
-	route  Route
-	want   Desired
-	log    *slog.Logger
-	view   *partitionView
-
-	state     partitionState
-	run       runState
-	failures  failureState
+	// These are never replaced, so finish can rely on them after a panic.
+	node      *Node
+	log       *slog.Logger
+	view      *partitionView
+	work      wait.Lifetime // the parent of the contexts of attempts and watches
+	attempts  sync.WaitGroup
 	carryover connectors.Carryover
-	wakeup    int // number of the awaited retryDue; earlier ones are stale
+
+	self     *process
+	route    Route
+	want     Desired
+	state    partitionState
+	run      runState
+	failures failureState
+	wakeup   int // number of the awaited retryDue; earlier ones are stale
 }
 
 // runState describes the current attempt, or what the last one left.
@@ -98,20 +98,33 @@ type failureState struct {
 	panics []time.Time
 }
 
-func newPartitionActor(node *Node, parent pid, r Route, desired Desired) *partitionActor {
-	view := &partitionView{node: node, key: partitionKey{r.Name, desired.Partition.ID}, state: lease.StateAcquiring, since: time.Now()}
+// spawnPartition starts the actor of a partition. If the node still has another one, it returns that one instead.
+// That is an actor whose route's actor has ended, and which is releasing the partition.
+func (n *Node) spawnPartition(parent *process, r Route, desired Desired, predecessor *process) (_ *process, isNew bool) {
+	defer n.changed.Notify()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	key := partitionKey{r.Name, desired.Partition.ID}
+	if leaving := n.views[key]; leaving != nil {
+		return leaving.actor, false
+	}
+
+	view := &partitionView{node: n, key: key, state: lease.StateAcquiring, since: time.Now()}
 	view.stats.Lag.Store(-1)
-	node.addView(view)
-	return &partitionActor{node: node, parent: parent, route: r, want: desired, view: view,
-		log: node.cfg.Log.With("route", r.Name, "partition", desired.Partition.ID)}
+	actor := &partitionActor{node: n, route: r, want: desired, view: view, work: wait.LifetimeWithin(n.ctx),
+		log: n.cfg.Log.With("route", key.route, "partition", key.partition)}
+	view.actor = n.engine.spawn(parent.life, place{inPartition, key.route, key.partition}, actor, predecessor)
+	n.views[key] = view
+
+	return view.actor, true
 }
 
-func (a *partitionActor) receive(self pid, msg any) {
+func (a *partitionActor) receive(self *process, msg any) {
 	a.self = self
 
 	switch msg := msg.(type) {
 	case startPartition:
-		a.view.actor.Store(self)
 		a.startAttempt()
 	case updatePartition:
 		a.applyUpdate(msg)
@@ -129,7 +142,7 @@ func (a *partitionActor) receive(self pid, msg any) {
 		}
 	case stopOverdue:
 		if msg.attempt == a.run.attempt {
-			a.cancelOverdue(msg)
+			a.handleOverdue(msg)
 		}
 	}
 
@@ -147,18 +160,21 @@ func (a *partitionActor) launchAttempt(state partitionState, work func(*attempt,
 
 	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
 		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry}
-	drain, softStop := context.WithCancelCause(context.Background())
+	drain, softStop := context.WithCancelCause(a.self.life)
 	at.drain, at.softStop = wait.Lifetime{Context: drain}, softStop
 
 	ctx := a.newContext()
 	cancel, self := a.run.cancel, a.self
 	a.state, a.run.attempt = state, at
-	go func() {
-		cpu.ChargeTo(at.route.Name)
-		out := at.runAlone(ctx, work)
-		cancel()
-		a.node.engine.send(self, attemptEnded{at, out})
-	}()
+	a.attempts.Go(func() {
+		defer softStop(nil)
+		self.guard("attempt", func() {
+			cpu.ChargeTo(at.route.Name)
+			out := at.runAlone(ctx, work)
+			cancel()
+			self.send(attemptEnded{at, out})
+		})
+	})
 }
 
 // newContext cancels the current work and returns the context of the next one.
@@ -167,7 +183,7 @@ func (a *partitionActor) newContext() context.Context {
 		a.run.cancel()
 	}
 
-	ctx, cancel := context.WithCancel(a.node.ctx)
+	ctx, cancel := context.WithCancel(a.work)
 	a.run.cancel = cancel
 	return ctx
 }
@@ -204,38 +220,47 @@ func (a *partitionActor) requestStop() {
 	if a.state.hasAttempt() {
 		a.softStop(stateStopping)
 	} else {
-		a.releaseAndExit()
+		a.leave()
 	}
 }
 
 // softStop asks the attempt to drain. At the first deadline it is cancelled. At the second
 // one, the partition is shown as wedged.
 func (a *partitionActor) softStop(next partitionState) {
-	if s := a.view.currentState(); s == lease.StateRunning || s == lease.StateDone {
-		a.view.setState(lease.StateDraining)
-	}
-
+	a.showDraining()
 	a.drainAttempt(next, nil)
 }
 
 func (a *partitionActor) drainAttempt(next partitionState, reason error) {
 	a.state = next
 	a.run.attempt.softStop(reason)
-	attempt, e, self := a.run.attempt, a.node.engine, a.self
-	time.AfterFunc(a.node.cfg.Timing.Drain, func() { e.send(self, stopOverdue{attempt: attempt}) })
+	a.self.sendAfter(a.node.cfg.Timing.Drain, stopOverdue{attempt: a.run.attempt})
 }
 
-func (a *partitionActor) cancelOverdue(msg stopOverdue) {
+func (a *partitionActor) handleOverdue(msg stopOverdue) {
 	if msg.wedged {
-		a.log.Error("the partition ignores its cancellation", "state", a.view.currentState())
-		a.view.setState(lease.StateWedged)
+		a.showWedged()
 		return
 	}
 
+	a.cancelOverdue(a.run.cancel)
+	a.self.sendAfter(a.node.cfg.Timing.Wedge, stopOverdue{attempt: a.run.attempt, wedged: true})
+}
+
+func (a *partitionActor) showDraining() {
+	if s := a.view.currentState(); s == lease.StateRunning || s == lease.StateDone {
+		a.view.setState(lease.StateDraining)
+	}
+}
+
+func (a *partitionActor) cancelOverdue(cancel context.CancelFunc) {
 	a.log.Warn("drain deadline passed: uncommitted records return to the source")
-	a.run.cancel()
-	attempt, e, self := a.run.attempt, a.node.engine, a.self
-	time.AfterFunc(a.node.cfg.Timing.Wedge, func() { e.send(self, stopOverdue{attempt: attempt, wedged: true}) })
+	cancel()
+}
+
+func (a *partitionActor) showWedged() {
+	a.log.Error("the partition ignores its cancellation", "state", a.view.currentState())
+	a.view.setState(lease.StateWedged)
 }
 
 // handleEnd decides what to do after an attempt.
@@ -251,7 +276,7 @@ func (a *partitionActor) handleEnd(out outcome) {
 	a.logEnd(out)
 	switch {
 	case a.state == stateStopping:
-		a.releaseAndExit()
+		a.leave()
 	case out.sleptAt != 0:
 		a.state, a.run.sleptAt = stateAsleep, out.sleptAt
 		a.wakeIfListed()
@@ -277,14 +302,14 @@ func (a *partitionActor) handleEnd(out outcome) {
 // reaches the end again at once.
 func (a *partitionActor) watchLease() {
 	a.wakeup++
-	ctx, session, wakeup, e, self := a.newContext(), a.node.cfg.Session, a.wakeup, a.node.engine, a.self
+	ctx, session, wakeup, self := a.newContext(), a.node.cfg.Session, a.wakeup, a.self
 	held := session.Generation()
 	a.watchDeletion(ctx)
-	go func() {
+	go self.guard("watch", func() {
 		for {
 			changed := session.Changed()
 			if session.Generation() != held {
-				e.send(self, retryDue{wakeup})
+				self.send(retryDue{wakeup})
 				return
 			}
 
@@ -292,7 +317,7 @@ func (a *partitionActor) watchLease() {
 				return
 			}
 		}
-	}()
+	})
 }
 
 func (a *partitionActor) handleFailure(out outcome) {
@@ -375,16 +400,12 @@ func (a *partitionActor) scheduleRetry(d time.Duration, quarantine error) {
 	}
 
 	a.wakeup++
-	wakeup, e, self := a.wakeup, a.node.engine, a.self
-	time.AfterFunc(d, func() { e.send(self, retryDue{wakeup}) })
+	a.self.sendAfter(d, retryDue{a.wakeup})
 }
 
-// nextBackoff doubles with each failure and adds jitter to its upper half.
 func (a *partitionActor) nextBackoff() time.Duration {
-	t := &a.node.cfg.Timing
-	d := min(t.Backoff<<min(a.failures.count, 20), t.BackoffMax)
 	a.failures.count++
-	return d/2 + rand.N(d/2+1) // #nosec G404 -- spreads retries, protects nothing
+	return a.node.cfg.Timing.pauseAfter(a.failures.count - 1)
 }
 
 // logEnd writes the one log line for the end of a run.
@@ -408,11 +429,7 @@ func (a *partitionActor) logEnd(out outcome) {
 	case connectors.ClassSuspect:
 		log.Warn("lost ownership", "by", "sink", "reason", out.err)
 	case connectors.ClassBug:
-		if p, ok := errors.AsType[*pipeline.PanicError](out.err); ok {
-			log = log.With("stack", string(p.Stack))
-		}
-
-		log.Error("run ended by a panic", "error", out.err)
+		log.Error("run ended by a panic", "stack", panics.Stack(out.err), "error", out.err)
 	case connectors.ClassConnection, connectors.ClassRetryable:
 		if isNotAssigned(out.err) {
 			log.Debug("not acquired", "reason", out.err)
@@ -430,47 +447,8 @@ func isNotAssigned(err error) bool {
 	return errors.Is(err, lease.ErrNotAssigned) || errors.Is(err, lease.ErrOwned)
 }
 
-// releaseAndExit releases the owner key, then ends the actor. While the coordinator doesn't
-// answer and the lease is alive, it retries. Otherwise the key would block all other nodes
-// for as long as this one lives.
-func (a *partitionActor) releaseAndExit() {
+// leave ends the actor. finish then releases the partition.
+func (a *partitionActor) leave() {
 	a.state = stateLeaving
-	self, node, key := a.self, a.node, a.view.key
-	ctx := a.newContext()
-	cancel := a.run.cancel
-	release := a.run.keyHeld
-	a.run.keyHeld = false
-	go func() {
-		defer cancel()
-		_ = a.carryover.Close()
-		if release {
-			a.dropOwnership(ctx, key)
-		}
-
-		node.dropView(a.view)
-		node.engine.send(a.parent, partitionGone{partition: key.partition, pid: self})
-	}()
-}
-
-func (a *partitionActor) dropOwnership(ctx context.Context, key partitionKey) {
-	cfg := &a.node.cfg
-	held := cfg.Session.Generation()
-	pause := backoff.NewExponentialBackOff()
-	pause.InitialInterval, pause.MaxInterval = cfg.Timing.Backoff, cfg.Timing.BackoffMax
-	for {
-		try, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_ = a.node.saveTotals(try, a.view) // the partition is released even without them
-		_, err := cfg.Owners.Drop(try, key.route, key.partition)
-		cancel()
-		if err == nil || ctx.Err() != nil || errors.Is(err, lease.ErrClosed) || cfg.Session.Generation() != held {
-			return // a remaining key is deleted with its lease
-		}
-
-		if a.node.isStopping() {
-			return // the lease ends with the process
-		}
-
-		a.log.Debug("ownership not released, retrying", "error", err)
-		_ = wait.Sleep(ctx, pause.NextBackOff())
-	}
+	a.self.exit()
 }

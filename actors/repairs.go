@@ -21,15 +21,15 @@ func (a *partitionActor) watchRepair(ctx context.Context, out outcome) {
 		return
 	}
 
-	look, wakeup, e, self := a.newLook(), a.wakeup, a.node.engine, a.self
-	go func() {
+	look, wakeup, self := a.newLook(), a.wakeup, a.self
+	go self.guard("watch", func() {
 		for wait.Sleep(ctx, repairInterval) == nil {
 			if look.hasChanged(ctx, out.cause.Kind) && ctx.Err() == nil {
-				e.send(self, retryDue{wakeup})
+				self.send(retryDue{wakeup})
 				return
 			}
 		}
-	}()
+	})
 }
 
 // newLook returns an attempt that only connects. It has a view of its own, because nobody waits for its end:

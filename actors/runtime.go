@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -167,7 +168,7 @@ func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtim
 		b.closeAll()
 	})
 
-	if err := b.openRoute(ctx); err != nil {
+	if err := panics.Guard(func() error { return b.openRoute(ctx) })(); err != nil {
 		b.rt.close()
 		return nil, err
 	}

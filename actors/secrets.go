@@ -20,14 +20,14 @@ func (a *partitionActor) watchSecrets(ctx context.Context, used route.SecretsVer
 		return
 	}
 
-	wakeup, e, self, log := a.wakeup, a.node.engine, a.self, a.log
-	go func() {
+	wakeup, self, log := a.wakeup, a.self, a.log
+	go self.guard("watch", func() {
 		for range wait.Poll(ctx, secretsInterval) {
 			if current := spec.SecretsVersion(); current != used && current != (route.SecretsVersion{}) {
 				log.Info("a secret has changed, retrying")
-				e.send(self, retryDue{wakeup})
+				self.send(retryDue{wakeup})
 				return
 			}
 		}
-	}()
+	})
 }

@@ -40,7 +40,7 @@ func (n *Node) startSleeping() {
 	n.sleeping.Do(func() {
 		go func() {
 			for range wait.Ticks(n.ctx, sleepInterval) {
-				n.requestSleep()
+				n.engine.panics.survive(n.requestSleep)
 			}
 		}()
 	})
@@ -109,7 +109,7 @@ func (v *partitionView) idleState() (state idleState, isIdle bool) {
 	return state, state.stamp != "" && !state.IsBusy && state.isSettled && !v.isAsleep.Load() && v.currentState() == lease.StateDone
 }
 
-func (v *partitionView) requestSleep() { v.node.engine.send(v.actor.Load(), sleepRequest{}) }
+func (v *partitionView) requestSleep() { v.actor.send(sleepRequest{}) }
 
 // waitingNote returns the idle.State.Waits to show.
 func (v *partitionView) waitingNote() string {
@@ -159,13 +159,13 @@ func (a *partitionActor) watchDeletion(ctx context.Context) {
 		return
 	}
 
-	go func() {
+	go a.self.guard("watch", func() {
 		for range wait.Ticks(ctx, 2*sleepInterval) {
 			if input.takeStamp() == idle.Gone && view.node.cfg.MaySleep() {
 				view.requestSleep()
 			}
 		}
-	}()
+	})
 }
 
 // finishInput is called after a run has ended with its input. Its reader is closed, so the work that it was
@@ -250,6 +250,6 @@ func (a *attempt) holdRuntime(ctx context.Context) {
 func (n *Node) dropRuntime(route string) {
 	if release := n.heldRuntimes[route]; release != nil {
 		delete(n.heldRuntimes, route)
-		go release() // it may close connections
+		go n.engine.panics.survive(release) // it may close connections
 	}
 }

@@ -121,10 +121,19 @@ func (v *partitionView) continueFailure(why cause.Cause, waited time.Time) {
 // checkFailure starts a failure if the run has an obstacle, and ends it if the partition works again.
 // The pipeline announces neither, so this is called whenever the state is read.
 func (v *partitionView) checkFailure() {
+	if began, epoch := v.updateFailure(); !began.IsZero() {
+		v.node.emitEvent(Event{Kind: EventRecovered, Route: v.key.route, Partition: v.key.partition, Epoch: epoch,
+			Text: fmt.Sprintf("it began to fail %s ago", max(0, time.Since(began)).Round(time.Second))})
+	}
+}
+
+// updateFailure returns the start of a failure that has ended now, or else zero.
+func (v *partitionView) updateFailure() (began time.Time, epoch uint64) {
 	v.mu.Lock()
-	failure, epoch := v.failure, v.epoch
+	defer v.mu.Unlock() // the view must outlive a panic in the error of a connector
+
+	failure := v.failure
 	isRunning := !failure.calmSince.IsZero()
-	hasRecovered := false
 	v.checkWaits()
 	switch obstacle := v.obstacle(); {
 	case isRunning && obstacle != nil:
@@ -132,14 +141,10 @@ func (v *partitionView) checkFailure() {
 		v.failure.calmSince = time.Now()
 	case failure.since.IsZero():
 	case v.progress() > failure.progress, isRunning && (v.state == lease.StateDone || time.Since(failure.calmSince) >= recoveredAfter):
-		v.failure, hasRecovered = failureSeries{calmSince: failure.calmSince}, true
+		v.failure, began = failureSeries{calmSince: failure.calmSince}, failure.since
 	}
 
-	v.mu.Unlock()
-	if hasRecovered {
-		v.node.emitEvent(Event{Kind: EventRecovered, Route: v.key.route, Partition: v.key.partition, Epoch: epoch,
-			Text: fmt.Sprintf("it began to fail %s ago", max(0, time.Since(failure.since)).Round(time.Second))})
-	}
+	return began, v.epoch
 }
 
 // failingSince returns the start of the failure to show, or zero. It needs v.mu.

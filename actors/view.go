@@ -22,9 +22,9 @@ type partitionView struct {
 	key    partitionKey
 	stats  pipeline.Stats
 	steps  atomic.Pointer[partitionSteps] // nil before the first run
-	actor  atomicPID                      // nil before the first attempt
-	input  atomic.Pointer[idleReader]     // of the last run; nil if it can't sleep
-	permit atomic.Pointer[outage.Permit]  // nil between runs
+	actor  *process
+	input  atomic.Pointer[idleReader]    // of the last run; nil if it can't sleep
+	permit atomic.Pointer[outage.Permit] // nil between runs
 
 	isAsleep  atomic.Bool // the coordinator may have a sleep that is newer than the last run
 	rounded   roundedValues
@@ -154,12 +154,13 @@ func (v *partitionView) setGuarantee(g string) {
 }
 
 func (v *partitionView) setError(s lease.State, err error, next time.Time) {
+	text := err.Error()
 	v.mu.Lock()
 	if v.state != s {
 		v.state, v.since = s, time.Now()
 	}
 
-	v.err, v.nextTry = err.Error(), next
+	v.err, v.nextTry = text, next
 	v.mu.Unlock()
 	v.node.changed.Notify()
 }

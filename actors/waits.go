@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // The server is asked at lockInterval. The question may have to wait for a connection that a locked call holds.
@@ -124,11 +125,13 @@ func (v *partitionView) checkWaits() {
 }
 
 func (v *partitionView) askForLock(finder connectors.LockFinder, part routePart) {
+	defer panics.Recover(v.node.engine.panics.reportBackground)
+
 	ctx, cancel := context.WithTimeout(v.node.ctx, lockTimeout)
 	defer cancel()
 
 	asked := time.Now()
-	lock, err := findLock(ctx, finder)
+	lock, err := finder.FindLock(ctx)
 	if err != nil {
 		v.node.cfg.Log.Debug("cannot look for locks", "route", v.key.route, "error", err)
 	}
@@ -151,17 +154,6 @@ func (v *partitionView) askForLock(finder connectors.LockFinder, part routePart)
 	if v.failure.cause.Kind == cause.Locked {
 		v.failure.cause = lock
 	}
-}
-
-// findLock turns a panic of the connector into an error, since no run supervises this call.
-func findLock(ctx context.Context, finder connectors.LockFinder) (lock cause.Cause, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = fmt.Errorf("panic: %v", v)
-		}
-	}()
-
-	return finder.FindLock(ctx)
 }
 
 // lockError returns an error if a call waits for a lock. It needs v.mu.

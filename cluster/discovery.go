@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +16,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -209,7 +210,7 @@ func (t target) newListing(status lease.RouteStatus, err error) lease.Listing {
 
 // runLister lists the partitions of one route until ctx ends. It keeps the source open.
 func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease.Compare) {
-	defer lister.closeSource()
+	defer d.closeSource(lister)
 	began := time.Now()
 	passing, permanent := newBackOff(minRetry, maxRetry), newBackOff(minPermanentRetry, maxPermanentRetry)
 	for ctx.Err() == nil {
@@ -240,7 +241,7 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 		}
 
 		if err != nil && lister.target.spec.HasSecretReferences() {
-			lister.closeSource() // the next one reads the secrets again
+			d.closeSource(lister) // the next one reads the secrets again
 		}
 
 		d.recordResult(lister, err, next)
@@ -252,11 +253,21 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 	}
 }
 
-func (l *lister) closeSource() {
-	if l.source != nil {
-		_ = l.source.Close()
-		l.source = nil
+func (d *discovery) closeSource(lister *lister) {
+	defer panics.Recover(func(bug error) { _ = d.logPanic(lister.target, bug) })
+
+	if source := lister.source; source != nil {
+		lister.source = nil
+		_ = source.Close()
 	}
+}
+
+// logPanic returns the error without the secrets of the route.
+func (d *discovery) logPanic(target target, bug error) error {
+	err := fault.Reword(bug, func(text string) string { return target.spec.MaskText(text) })
+	d.log.Error("source panicked while listing partitions", "route", target.name, "panic", err, "stack", panics.Stack(bug))
+
+	return err
 }
 
 func newBackOff(first, most time.Duration) *backoff.ExponentialBackOff {
@@ -275,12 +286,8 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	defer func() {
-		if reason := recover(); reason != nil {
-			err = fmt.Errorf("panic: %v", reason)
-			d.log.Error("source panicked while listing partitions", "route", target.name, "panic", reason, "stack", string(debug.Stack()))
-		}
-	}()
+	defer panics.Recover(func(bug error) { err = d.logPanic(target, bug) })
+
 	if lister.source == nil {
 		if lister.source, err = d.registry.Source(target.spec, d.env); err != nil {
 			return 0, err

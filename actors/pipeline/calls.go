@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -128,11 +129,6 @@ func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch)
 	c := &call{replies: replies, trace: d.run.Trace.BeginCall()}
 	c.trace.Read(batch)
 	defer func() {
-		if v := recover(); v != nil {
-			err = newPanicError(v)
-			d.run.Claim.Log.Error("a call panicked", "panic", v, "stack", string(debug.Stack()))
-		}
-
 		d.run.Trace.EndCall(c.trace, err)
 		if err != nil {
 			stats.Returned.Add(n)
@@ -144,6 +140,10 @@ func (d *directCalls) handle(ctx context.Context, batch, replies *message.Batch)
 			err = &c.refused
 		}
 	}()
+	defer panics.Recover(func(bug error) {
+		err = fault.Reword(bug, func(text string) string { return d.run.Claim.Spec.MaskText(text) })
+		d.run.Claim.Log.Error("a call panicked", "panic", err, "stack", panics.Stack(bug))
+	})
 
 	if err := d.run.Claim.Gate(); err != nil {
 		return err

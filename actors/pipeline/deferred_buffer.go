@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -91,11 +92,7 @@ func (c *deferredCommitter) writeWhileEncoding(ctx context.Context, writer conne
 	next, done := c.buffered.take(), make(chan error)
 	go func() {
 		defer close(done)
-		defer func() {
-			if v := recover(); v != nil {
-				done <- newPanicError(v)
-			}
-		}()
+		defer panics.Recover(func(bug error) { done <- bug })
 
 		next.forget = writer.EncodeAhead(next.batch)
 	}()

@@ -46,7 +46,7 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 		defer stop()
 		return writer.Run(cause.WithWatch(running, &r.Stats.watches.output), committed)
 	}))
-	group.Go(func() error {
+	group.Go(r.recoverPanic(func() error {
 		for range wait.Ticks(running, r.Claim.Spec.CheckpointInterval) {
 			// The copy is only for display, so the writer may continue without it.
 			if err := record.showPosition(ctx, position.Load()); err != nil && !errors.Is(err, connectors.ErrGateClosed) {
@@ -55,7 +55,7 @@ func (r *run) runDirect(ctx context.Context, writer connectors.DirectWriter) err
 		}
 
 		return nil
-	})
+	}))
 
 	switch err = group.Wait(); {
 	case ctx.Err() != nil:

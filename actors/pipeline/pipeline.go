@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -106,21 +105,29 @@ type run struct {
 	lastEnd int
 	// closeWriter also ends blocked writes. It may be called several times.
 	closeWriter func()
+	// cancel and aborted belong to abort.
+	cancel  context.CancelCauseFunc
+	aborted atomic.Pointer[error]
 }
 
 // Run moves batches until the input ends (exit_on_empty), Drain is closed, ctx is
 // cancelled or something fails. It returns nil if everything read is durable, the
 // cause of ctx if that was cancelled and no write was fenced, and a *PanicError whenever a
 // loop panicked. When it returns, everything is closed and every record read is counted.
-func Run(ctx context.Context, cfg Config) error {
-	ctx, isFinished := cfg.withThrottle(ctx), false
-	r := &run{Config: cfg, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
+func Run(ctx context.Context, cfg Config) (err error) {
+	ctx, cancel := context.WithCancelCause(cfg.withThrottle(ctx))
+	defer cancel(nil)
+
+	isFinished := false
+	r := &run{Config: cfg, cancel: cancel, settler: settler{wake: make(chan struct{}, 1), isPrompt: cfg.Prompt, failures: &cfg.Stats.settlements}, ends: endTracker{notify: cfg.OnEnd}}
 	defer r.settler.failures.note(nil) // the next run has other messages to acknowledge
 	defer cfg.Stats.watches.reset()
 	defer cfg.Stats.Unresumable.Store(false)
 	r.out, r.settler.settle = r.newOutputRun(), r.settle
 
 	closeWriter := sync.OnceFunc(func() {
+		defer panics.Recover(r.abort)
+
 		if cfg.Output != nil {
 			cfg.Output.closeWriters()
 		} else {
@@ -130,7 +137,9 @@ func Run(ctx context.Context, cfg Config) error {
 	defer func() {
 		closeWriter()
 		cfg.closeRest()
-		if isFinished { // the process may exit as soon as it hears this
+		if bug := r.aborted.Load(); bug != nil {
+			err = *bug
+		} else if isFinished { // the process may exit as soon as it hears this
 			r.ends.endReached(r.lastEnd)
 		}
 	}()
@@ -282,23 +291,19 @@ func (cfg *Config) closeRest() {
 	}
 }
 
-func newPanicError(recovered any) error {
-	return &connectors.Error{Class: connectors.ClassBug, Err: &PanicError{Value: recovered, Stack: debug.Stack()}}
+// abort ends the run after a panic outside of its loops.
+func (r *run) abort(bug error) {
+	r.aborted.CompareAndSwap(nil, &bug)
+	r.cancel(bug)
 }
 
 // recoverPanic turns a panic of a loop into an error of the run. It also remembers a refusal by the fence.
 func (r *run) recoverPanic(f func() error) func() error {
-	return func() (err error) {
-		defer func() {
-			if v := recover(); v != nil {
-				err = newPanicError(v)
-			}
-
-			if _, hasPanicked := errors.AsType[*PanicError](err); hasPanicked {
-				r.panicked.CompareAndSwap(nil, &err)
-			}
-		}()
-		if err = f(); errors.Is(err, checkpoint.ErrFenced) {
+	return func() error {
+		err := panics.Guard(f)()
+		if errors.As(err, new(*PanicError)) {
+			r.panicked.CompareAndSwap(nil, &err)
+		} else if errors.Is(err, checkpoint.ErrFenced) {
 			r.fenced.CompareAndSwap(nil, &err)
 		}
 

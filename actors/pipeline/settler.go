@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -32,7 +33,9 @@ type settler struct {
 }
 
 // settle tells the middlewares that need to know, then the source.
-func (r *run) settle(ctx context.Context, position message.Position) error {
+func (r *run) settle(ctx context.Context, position message.Position) (err error) {
+	defer panics.Recover(func(bug error) { err = bug; r.abort(bug) })
+
 	for _, middleware := range r.settlers() {
 		if err := middleware.Settle(ctx, position); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -68,6 +69,8 @@ type Vitals struct {
 	DiskTotal uint64 `json:"disk_total"`
 	// RoutesFile is nil without --routes.
 	RoutesFile *RoutesFile `json:"routes_file,omitempty"`
+	// Panics is nil if the node doesn't count them.
+	Panics *actors.Panics `json:"panics,omitempty"`
 }
 
 // Member is one node of the embedded raft.
@@ -206,7 +209,7 @@ const (
 
 var checkOrder = []string{
 	checkQuorum, checkCoordinator, checkOutage, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
+	checkLease, checkClock, checkVersions, checkDisk, checkPanics, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
 	checkTinyWrites, checkTables, checkDefaults, checkNames, checkScale,
 }
 
@@ -349,7 +352,7 @@ func checkVitals(name string, v Vitals) []Check {
 		l.Verdict, l.Advice = VerdictWarn, "keepalives are late: check the load of the machine, or set a longer --lease-ttl"
 	}
 
-	out := append([]Check{node, write, l}, routesFileChecks(name, v.RoutesFile)...)
+	out := slices.Concat([]Check{node, write, l}, routesFileChecks(name, v.RoutesFile), panicChecks(name, v.Panics))
 	if v.DiskTotal > 0 {
 		d := Check{VerdictOK, checkDisk, name, fmt.Sprintf("%s: %s of %s free", v.DataDir, wording.Size(v.DiskFree), wording.Size(v.DiskTotal)), ""}
 		const advice = "free some space: the coordinator and the node stop when the disk is full"

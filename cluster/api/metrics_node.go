@@ -34,6 +34,8 @@ var (
 		"TTL of this node's lease.", nil, nil)
 	descLeaseGrants = prometheus.NewDesc("mqb_lease_grants_total",
 		"Leases that this process has held. Each one after the first replaces one that was lost.", nil, nil)
+	descPanics = prometheus.NewDesc("mqb_panics_total",
+		"Panics from which this node has recovered. place is node, route or partition for an actor, run, or background.", []string{"place"}, nil)
 	descLeader = prometheus.NewDesc("mqb_scheduler_leader",
 		"1 if this node is the scheduler and can prove its lease.", nil, nil)
 	descTerm = prometheus.NewDesc("mqb_scheduler_term",
@@ -71,6 +73,8 @@ type Monitor struct {
 	Idle   func() []lease.PartitionStatus
 	Inputs func() []actors.InputStatus
 	Health func() member.Health
+	// Panics may be nil.
+	Panics func() actors.Panics
 
 	Coordinator lease.Coordinator
 	Keys        lease.Keys
@@ -109,6 +113,11 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 	sample.collect(ch)
 	collectHealth(ch, health, sample.isUp)
 	c.collectRoutes(ch, health)
+	if c.Panics != nil {
+		for place, count := range c.Panics().Counts {
+			ch <- counter(descPanics, float64(count), place)
+		}
+	}
 
 	collector{
 		runs: func() []actors.Run { return explainSuspension(redactRuns(c.Runs()), health, sample.isUp) },

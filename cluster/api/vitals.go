@@ -26,6 +26,8 @@ type Measure struct {
 	RoutesFile func(context.Context) *RoutesFile
 	// Writes may be nil.
 	Writes *WriteWatch
+	// Panics may be nil.
+	Panics func() actors.Panics
 }
 
 // commitWindow is how long commits are counted.
@@ -49,6 +51,10 @@ func (m Measure) Vitals(ctx context.Context) Vitals {
 
 	if m.Writes != nil {
 		v.Writes = m.Writes.rates.Load()
+	}
+
+	if m.Panics != nil {
+		v.Panics = new(m.Panics())
 	}
 
 	v.Lease = m.Lease()

@@ -120,8 +120,10 @@ func (c Cursor) See(list []Event) {
 // Summary describes an event in one line, without time and node.
 func (e Event) Summary() string {
 	var text strings.Builder
-	if e.Route != "" {
+	if e.Partition != "" {
 		fmt.Fprintf(&text, "%s/%s: ", e.Route, e.Partition)
+	} else if e.Route != "" {
+		text.WriteString(e.Route + ": ")
 	}
 
 	text.WriteString(strings.ReplaceAll(string(e.Kind), "_", " "))

@@ -289,7 +289,7 @@ func (n *Node) createServers() error {
 	ready := func(context.Context) error { return n.member.Ready() }
 	storage, _ := n.coordinator.Coordinator.(api.Etcd)
 	monitor := api.Monitor{
-		Runs: n.runner.runs, Idle: n.runner.idle, Inputs: n.runner.inputs, Health: n.member.Health,
+		Runs: n.runner.runs, Idle: n.runner.idle, Inputs: n.runner.inputs, Health: n.member.Health, Panics: n.runner.panics,
 		Coordinator: n.coordinator, Keys: n.keys, Etcd: storage,
 	}
 	config := api.Config{
@@ -298,7 +298,7 @@ func (n *Node) createServers() error {
 		Instance: n.member.Status().Instance, Etcd: storage, Pulses: n.member.Pulses(), Local: n.member,
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
 		Vitals: api.Measure{
-			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys,
+			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys, Panics: n.runner.panics,
 			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.member.InCoordinator, RoutesFile: n.routesFileNow, Writes: &n.writes,
 		}.Vitals,
 		Log: c.Log,

@@ -35,6 +35,14 @@ func (r *partitionRunner) runs() []actors.Run {
 	return nil
 }
 
+func (r *partitionRunner) panics() actors.Panics {
+	if n := r.node.Load(); n != nil {
+		return n.Panics()
+	}
+
+	return actors.Panics{}
+}
+
 func (r *partitionRunner) activities() []actors.Activity {
 	if n := r.node.Load(); n != nil {
 		return n.Activities()

@@ -2,6 +2,7 @@
 package panics
 
 import (
+	"errors"
 	"fmt"
 	"runtime/debug"
 
@@ -38,4 +39,13 @@ func Guard(work func() error) func() error {
 
 		return work()
 	}
+}
+
+// Stack returns the stack of the panic in err, or "".
+func Stack(err error) string {
+	if panicked, ok := errors.AsType[*PanicError](err); ok {
+		return string(panicked.Stack)
+	}
+
+	return ""
 }
