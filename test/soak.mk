@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation outages load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch clean-moves mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions deposed mirror age
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation panics outages load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch clean-moves mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions deposed mirror age
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -37,6 +37,10 @@ soak-known-histories:
 SECONDS ?= 600
 soak-simulation:
 	MQB_SIM_SECONDS=$(SECONDS) $(SOAK_TEST) -run TestSeeds ./test/simulation
+
+# Panics in each kind of actor and message, in simulation.
+soak-panics:
+	MQB_SIM_COUNT=1000 $(SOAK_TEST) -run TestActorsPanic ./test/simulation
 
 # Outages of the coordinator in simulation, with new seeds.
 soak-outages:

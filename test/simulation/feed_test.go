@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -70,6 +71,14 @@ func (l *log) bounds() (first, end int64, grown <-chan struct{}) {
 type feed struct {
 	p *process
 	r *simRoute
+}
+
+func (r *simRoute) newFeed(p *process) connectors.Source {
+	if r.sleeps {
+		return sleepyFeed{&feed{p: p, r: r}}
+	}
+
+	return &feed{p: p, r: r}
 }
 
 func (f *feed) Partitions(ctx context.Context) ([]connectors.Partition, error) {
@@ -150,7 +159,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 			continue
 		}
 
-		if r.claim.Spec.ExitOnEmpty {
+		if r.claim.Spec.ExitOnEmpty || r.f.r.sleeps {
 			return nil, connectors.ErrEndOfInput
 		}
 
@@ -227,4 +236,20 @@ func (r *reader) Lag() int64 { return 0 }
 func (r *reader) Close() error {
 	r.f.p.noteRun(r, false)
 	return nil
+}
+
+// IdleState implements idle.Reader.
+func (r *reader) IdleState() idle.State { return idle.State{} }
+
+// sleepyFeed is like a folder whose files are deleted when they are settled. Its partitions then sleep.
+type sleepyFeed struct{ *feed }
+
+// Stamp implements idle.Source.
+func (f sleepyFeed) Stamp(partition connectors.Partition) (string, error) {
+	log := f.r.logs[partition.PartNumber]
+	if _, end, _ := log.bounds(); log.settledAt() < end {
+		return strconv.FormatInt(end, 10), nil
+	}
+
+	return idle.Gone, nil
 }

@@ -245,9 +245,15 @@ func (w *world) checkConverged() error {
 		}
 	}
 
+	// A sleeper needs no run. Its position has shown that it ran after the faults.
+	awake := slices.DeleteFunc(w.liveRoutes(), func(r *simRoute) bool { return r.sleeps })
 	running := map[string]int{}
 	for _, name := range w.usableNodes() {
 		for _, partitionStatus := range w.alive[name].status() {
+			if slices.ContainsFunc(w.routes, func(r *simRoute) bool { return r.sleeps && r.name == partitionStatus.Route }) {
+				continue
+			}
+
 			if partitionStatus.State != lease.StateRunning {
 				return fmt.Errorf("%s has %s/%s as %s: %s", name, partitionStatus.Route, partitionStatus.Partition, partitionStatus.State, partitionStatus.Error)
 			}
@@ -256,7 +262,7 @@ func (w *world) checkConverged() error {
 		}
 	}
 
-	if len(running) != len(w.liveRoutes())*partitions {
+	if len(running) != len(awake)*partitions {
 		return fmt.Errorf("running: %v", running)
 	}
 

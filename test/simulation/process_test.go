@@ -75,6 +75,10 @@ func (w *world) startNode(name string) {
 		cfg.WallClock = w.almanac.newClock()
 	}
 
+	if w.saboteur != nil {
+		cfg.Scope = w.saboteur.newScope(process)
+	}
+
 	if !process.isOld {
 		cfg.AskPeer = process.askPeer
 	}
@@ -290,20 +294,25 @@ type fate struct {
 	slow          time.Duration
 }
 
-// drawFate depends on the seed, the caller and its number of calls. So a seed gives the
+// drawRandom depends on the seed, the caller and its number of calls. So a seed gives the
 // same faults even if the order of calls from different nodes changes.
-func (p *process) drawFate(what string) fate {
+func (p *process) drawRandom(what string) *rand.Rand {
 	p.mu.Lock()
 	p.calls[what]++
 	count := p.calls[what]
 	p.mu.Unlock()
+
+	hash64 := fnv.New64a()
+	fmt.Fprint(hash64, p.w.seed, p.name, p.life, what, count)
+	return rand.New(rand.NewPCG(hash64.Sum64(), p.w.seed))
+}
+
+func (p *process) drawFate(what string) fate {
+	rand := p.drawRandom(what)
 	if !p.w.faulty.Load() {
 		return fate{}
 	}
 
-	hash64 := fnv.New64a()
-	fmt.Fprint(hash64, p.w.seed, p.name, p.life, what, count)
-	rand := rand.New(rand.NewPCG(hash64.Sum64(), p.w.seed))
 	switch chance := rand.Float64(); {
 	case chance < 0.02:
 		return fate{refused: true}

@@ -52,6 +52,8 @@ type world struct {
 	generated *generated
 	// almanac judges the runs of a scheduled route; nil if there is none.
 	almanac *almanac
+	// saboteur makes actors panic; nil if there is none.
+	saboteur *saboteur
 
 	faulty atomic.Bool // calls may fail
 	alive  map[string]*process
@@ -79,7 +81,9 @@ type simRoute struct {
 	logs []*log
 	turn int // of the specs that it goes through
 
-	isPurged bool // an operator has begun to purge it
+	password string // the secret, or a reference to it
+	sleeps   bool   // its input is a sleepyFeed
+	isPurged bool   // an operator has begun to purge it
 }
 
 func partitionID(i int) string { return fmt.Sprintf("p%d", i) }
@@ -94,7 +98,7 @@ func (r *simRoute) spec() string {
 	return fmt.Sprintf(`
 %s:
   input:
-    feed: {route: %s, password: %s}
+    feed: {route: %s, password: %q}
     middlewares: [sieve: {}]
   output: {%s: {}}
   on_error: drop
@@ -102,7 +106,7 @@ func (r *simRoute) spec() string {
   batch_size: %d
   checkpoint_interval: 200ms
   roll: {records: %d, age: %dms}
-`, r.name, r.name, secret, r.sink, 4+r.turn%5, 3+r.turn%7, 20+90*(r.turn%4))
+`, r.name, r.name, r.password, r.sink, 4+r.turn%5, 3+r.turn%7, 20+90*(r.turn%4))
 }
 
 func (r *simRoute) hasRecord(i int, number int64) bool {
@@ -163,7 +167,7 @@ func newEmptyWorld(tb testing.TB, seed uint64) *world {
 func newWorld(tb testing.TB, seed uint64) *world {
 	world := newEmptyWorld(tb, seed)
 	for _, simRoute := range []*simRoute{{name: "lake", sink: "bucket"}, {name: "rows", sink: "table"}} {
-		simRoute.w = world
+		simRoute.w, simRoute.password = world, secret
 		for range partitions {
 			simRoute.logs = append(simRoute.logs, newLog())
 		}
@@ -321,6 +325,7 @@ func (j *journal) Handle(_ context.Context, record slog.Record) error {
 
 	switch {
 	case record.Message == "run ended by a panic" && strings.Contains(line, errTripped):
+	case record.Message == "recovered from a panic" && strings.Contains(line, fmt.Sprintf("%T", sabotage{})):
 	case record.Message == "the partition ignores its cancellation":
 	case strings.HasPrefix(record.Message, "scheduled run failed") && strings.Contains(line, "connection lost"): // a storm can block it
 	case record.Message == "partition stopped" && j.w.generated != nil: // its outputs break
@@ -363,7 +368,7 @@ func (p *process) registry() *connectors.Registry {
 			NewSource: func(config any, _ connectors.Site) (connectors.Source, error) {
 				for _, simRoute := range world.routes {
 					if simRoute.name == config.(*feedConfig).Route {
-						return &feed{p: p, r: simRoute}, nil
+						return simRoute.newFeed(p), nil
 					}
 				}
 
