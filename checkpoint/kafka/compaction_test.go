@@ -93,3 +93,33 @@ func offsetFrom(t *testing.T, broker *harness.KafkaBroker, partition int32, from
 
 	return fetches.Records()[0].Offset
 }
+
+// A replica that was down while compaction removed a marker has a transaction that never ends. Or a later transaction of
+// the same producer ends it.
+func TestALaterRecordReplacesOneWithoutAMarker(t *testing.T) {
+	t.Parallel()
+	broker := harness.Kafka(t)
+	store, key := open(t, broker), t.Name()
+	defer store.Close()
+
+	write := func(version uint64) *kgo.Client {
+		writer := newRun(t, broker)
+		message, err := kafka.Message(key, version-1, checkpoint.Record{V: 1, Version: version})
+		if err := errors.Join(err, writer.BeginTransaction(), writer.ProduceSync(t.Context(), message).FirstErr()); err != nil {
+			t.Fatal(err)
+		}
+
+		return writer
+	}
+	wantSecond := func(when string) {
+		if record, err := store.Load(t.Context(), key); err != nil || record.Version != 2 {
+			t.Errorf("%s: version %d, %v; want version 2", when, record.Version, err)
+		}
+	}
+
+	hanging := write(1)
+	endTransaction(t, write(2), kgo.TryCommit)
+	wantSecond("without a marker")
+	endTransaction(t, hanging, kgo.TryCommit)
+	wantSecond("after a late marker")
+}

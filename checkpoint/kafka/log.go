@@ -47,7 +47,13 @@ type partitionLog struct {
 	last      messageStamp
 	committed map[string][]byte
 	// open has the records in transactions without a marker, by producer id.
-	open map[int64]map[string][]byte
+	open map[int64]map[string]logEntry
+}
+
+// logEntry is a message of the log. Its body is nil for a tombstone.
+type logEntry struct {
+	offset int64
+	body   []byte
 }
 
 // messageStamp tells a message from one that another log has at its offset.
@@ -118,8 +124,8 @@ func (l *partitionLog) view(query logQuery) logView {
 	return view
 }
 
-func matching(records map[string][]byte, query logQuery) iter.Seq2[string, []byte] {
-	return func(yield func(string, []byte) bool) {
+func matching[V any](records map[string]V, query logQuery) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
 		if !query.isPrefix {
 			if body, ok := records[query.key]; ok {
 				yield(query.key, body)
@@ -212,7 +218,7 @@ func sortEntries(entries []checkpoint.Entry) {
 }
 
 func (l *partitionLog) rewind() {
-	l.next, l.last, l.committed, l.open = 0, messageStamp{}, map[string][]byte{}, map[int64]map[string][]byte{}
+	l.next, l.last, l.committed, l.open = 0, messageStamp{}, map[string][]byte{}, map[int64]map[string]logEntry{}
 }
 
 // readNew reads to the end of the partition, and at least to a barrier. It returns errRewritten if it can't continue
@@ -338,8 +344,8 @@ func (l *partitionLog) apply(r *kgo.Record) {
 	switch {
 	case r.Attrs.IsControl():
 		if isCommit(r.Key) {
-			for key, body := range l.open[r.ProducerID] {
-				l.commit(key, body)
+			for key, entry := range l.open[r.ProducerID] {
+				l.commit(key, entry)
 			}
 		}
 
@@ -347,22 +353,30 @@ func (l *partitionLog) apply(r *kgo.Record) {
 	case !isOurs:
 	case r.Attrs.IsTransactional():
 		if l.open[r.ProducerID] == nil {
-			l.open[r.ProducerID] = map[string][]byte{}
+			l.open[r.ProducerID] = map[string]logEntry{}
 		}
 
-		l.open[r.ProducerID][key] = bytes.Clone(r.Value) // or it would keep the whole response
+		l.open[r.ProducerID][key] = logEntry{r.Offset, bytes.Clone(r.Value)} // or it would keep the whole response
 	default:
-		l.commit(key, bytes.Clone(r.Value))
+		l.commit(key, logEntry{r.Offset, bytes.Clone(r.Value)})
 	}
 }
 
-func (l *partitionLog) commit(key string, body []byte) {
-	if body == nil {
+// commit also forgets earlier messages of the key that have no marker, as compaction would. A replica never gets
+// a marker that was compacted away while it was down.
+func (l *partitionLog) commit(key string, entry logEntry) {
+	for _, records := range l.open {
+		if earlier, ok := records[key]; ok && earlier.offset < entry.offset {
+			delete(records, key)
+		}
+	}
+
+	if entry.body == nil {
 		delete(l.committed, key)
 		return
 	}
 
-	l.committed[key] = body
+	l.committed[key] = entry.body
 }
 
 // isCommit reads the key of a control message: its version, then 0 for an abort and 1 for a
