@@ -508,8 +508,11 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 
 	err := pipeline.Run(ctx, cfg)
 	out.progressed = measureProgress(&cfg) > progress || time.Since(began) >= cfg.Claim.Spec.GiveUpAfter
-	if err == nil {
+	if _, isSeparate := rt.store.(separateLog); err == nil || isSeparate {
 		a.raiseClaimedMark(ctx, rt)
+	}
+
+	if err == nil {
 		out.promisesKept = cfg.FinishOnly || !cfg.Until.IsZero()
 		out.inputEnded = !out.promisesKept && cfg.Claim.Spec.ExitOnEmpty && !a.draining()
 	}

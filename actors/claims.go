@@ -225,6 +225,10 @@ func (a *attempt) writeMark(ctx context.Context, store checkpoint.Store, leg str
 	return nil
 }
 
+// separateLog is the store of a transactional output that can lose a commit's record and keep its data. So a failed run
+// raises the mark too. A database loses both together, and the next run rightly writes the data again.
+type separateLog interface{ IsSeparateLog() }
+
 // raiseClaimedMark raises the mark to the version at the end of a run. A failure is
 // harmless, since the mark is a lower bound.
 func (a *attempt) raiseClaimedMark(ctx context.Context, rt *runtime) {

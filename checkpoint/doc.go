@@ -22,7 +22,7 @@
 // records.
 //
 // The coordinator remembers the last claim as a [Floor], and a claim refuses a record below it. The floor rises
-// after each claim and each normal end of a run.
+// after each claim and each normal end of a run. With Kafka, it also rises when a run fails.
 //
 // # Being fenced
 //

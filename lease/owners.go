@@ -329,7 +329,7 @@ func (o *Owners) Claimed(ctx context.Context, routeUID, partition, leg string) (
 }
 
 // SetClaimed raises the claimed mark. Within one store the mark never goes back, in
-// whatever order calls arrive. Another store replaces it, unless the mark has a series and an older epoch.
+// whatever order calls arrive, and an older epoch doesn't change it. Another store replaces it, unless the mark has a series and an older epoch.
 func (o *Owners) SetClaimed(ctx context.Context, routeUID, partition, leg string, mark Claimed) error {
 	key := o.keys.Claimed(routeUID, partition, leg)
 	err := o.updateKey(ctx, key, func(kv *KV) (Op, bool, error) {
@@ -337,13 +337,10 @@ func (o *Owners) SetClaimed(ctx context.Context, routeUID, partition, leg string
 		next := mark
 		switch {
 		case kv == nil:
+		case old.Epoch > mark.Epoch && (old.Store == mark.Store || mark.Series != ""):
+			next = old // since then, an operator may have accepted an older record, or moved it to another store
 		case old.Store == mark.Store:
-			next.Epoch, next.Version = max(old.Epoch, mark.Epoch), max(old.Version, mark.Version)
-			if old.Epoch > mark.Epoch {
-				next.Series = old.Series
-			}
-		case old.Epoch > mark.Epoch && mark.Series != "":
-			next = old // a later run, or a reset, has moved the record to another store
+			next.Version = max(old.Version, mark.Version)
 		}
 
 		return Put(key, Encode(next)), kv == nil || next != old, err

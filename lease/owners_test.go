@@ -254,6 +254,8 @@ func TestClaimedNeverGoesBackWithinAStore(t *testing.T) {
 		for _, step := range []struct{ set, want lease.Claimed }{
 			{lease.Claimed{Store: "s", Epoch: 4, Version: 9}, lease.Claimed{Store: "s", Epoch: 4, Version: 9}},
 			{lease.Claimed{Store: "s", Epoch: 3, Version: 8}, lease.Claimed{Store: "s", Epoch: 4, Version: 9}},
+			// A run that ends late must not undo the adoption of an older record.
+			{lease.Claimed{Store: "s", Epoch: 3, Version: 30}, lease.Claimed{Store: "s", Epoch: 4, Version: 9}},
 			{lease.Claimed{Store: "s", Epoch: 5, Version: 10}, lease.Claimed{Store: "s", Epoch: 5, Version: 10}},
 			{lease.Claimed{Store: "other", Epoch: 1, Version: 1}, lease.Claimed{Store: "other", Epoch: 1, Version: 1}},
 			// A run that ends late must not take the mark back to its store.

@@ -143,6 +143,9 @@ type notingStore struct {
 	sessions *sessions
 }
 
+// IsSeparateLog says that the positions topic may go back while the output's topics don't.
+func (notingStore) IsSeparateLog() {}
+
 // Swap implements checkpoint.Store.
 func (s notingStore) Swap(ctx context.Context, key string, expected uint64, record checkpoint.Record) error {
 	err := s.Store.Swap(ctx, key, expected, record)
