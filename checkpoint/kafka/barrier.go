@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -91,7 +92,7 @@ func (s *Store) sendBarriers(ctx context.Context, numbers []int32) (written barr
 
 	var sending errgroup.Group
 	for leader, led := range byLeader {
-		sending.Go(func() error {
+		sending.Go(panics.Guard(func() error {
 			results, err := s.barriers.Do(ctx, leader, led, func(ctx context.Context, all [][]int32) (produced, error) {
 				return s.sendTombstones(ctx, leader, slices.Concat(all...))
 			})
@@ -100,7 +101,7 @@ func (s *Store) sendBarriers(ctx context.Context, numbers []int32) (written barr
 			}
 
 			return err
-		})
+		}))
 	}
 
 	err = sending.Wait()

@@ -54,7 +54,7 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 		return nil, err
 	}
 
-	ends, err := s.listOffsets(ctx, logEnd, slices.Collect(maps.Keys(starts))...)
+	ends, err := s.listOffsets(ctx, logEnd, topics.withEpochs(slices.Collect(maps.Keys(starts)))...)
 	if err != nil {
 		return nil, s.wrapError("list offsets", err)
 	}
@@ -117,7 +117,7 @@ func (s *source) backlogStarts(ctx context.Context, topics topicResults, from []
 		return starts, nil // the first run decides where it starts
 	}
 
-	earliest, err := s.listOffsets(ctx, logStart, unread...)
+	earliest, err := s.listOffsets(ctx, logStart, topics.withEpochs(unread)...)
 	if err != nil {
 		return nil, s.wrapError("list offsets", err)
 	}

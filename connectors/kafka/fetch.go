@@ -162,6 +162,7 @@ func (e metadataError) Unwrap() error { return e.error }
 
 func (r *reader) findLeader(ctx context.Context) (partitionLeader, error) {
 	topic, err := r.source.describeNamed(ctx, r.name)
+	r.described = topic
 	switch {
 	case err != nil:
 		return partitionLeader{}, metadataError{err}

@@ -129,6 +129,10 @@ func (s *txSink) tryHandOver(ctx context.Context, records map[string]checkpoint.
 
 	// The check of the logs may have taken minutes.
 	before := found.source.offsets[name]
+	if err := found.source.confirmCoordinator(ctx, found.source.shared, name); err != nil {
+		return result, found.source.wrapError("offsets of group "+name, err)
+	}
+
 	if err := found.source.readGroups(ctx, isNamed, true); err != nil {
 		return result, err
 	}

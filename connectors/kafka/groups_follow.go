@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -85,7 +86,9 @@ func (f *follower) currentRecords() (records map[string]checkpoint.Record, log *
 }
 
 // follow makes one round, and returns the problems by group. It needs no gate, since any node's translation is right.
-func (f *follower) follow(client *kgo.Client, records map[string]checkpoint.Record) map[string]error {
+func (f *follower) follow(client *kgo.Client, records map[string]checkpoint.Record) (problems map[string]error) {
+	defer panics.Recover(func(bug error) { problems = map[string]error{"*": bug} })
+
 	ctx, cancel := context.WithTimeout(f.life, followTimeout)
 	defer cancel()
 
@@ -94,7 +97,7 @@ func (f *follower) follow(client *kgo.Client, records map[string]checkpoint.Reco
 		return map[string]error{"*": err}
 	}
 
-	problems := map[string]error{}
+	problems = map[string]error{}
 	for _, group := range found.groups {
 		if err := found.commit(ctx, client, group); err != nil && !errors.Is(err, errGroupChanged) {
 			problems[group.Name] = err

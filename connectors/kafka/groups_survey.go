@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // purpose decides how thorough a survey is.
@@ -213,10 +214,13 @@ func (s *survey) run(ctx context.Context, isWanted func(string) bool) error {
 	var searches errgroup.Group
 	searches.SetLimit(maxSearches)
 	for _, places := range byPartition {
-		searches.Go(func() error { s.translateAll(ctx, places); return nil })
+		searches.Go(panics.Guard(func() error { s.translateAll(ctx, places); return nil }))
 	}
 
-	_ = searches.Wait()
+	if err := searches.Wait(); err != nil {
+		return err
+	}
+
 	for _, group := range s.groups {
 		group.sumUp()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -91,6 +92,7 @@ type lanes struct {
 	mu            sync.Mutex
 	behind, atEnd []*ask // in the order of their arrival
 	isPolling     bool
+	bug           error // of a panic
 }
 
 type laneKey struct {
@@ -138,9 +140,38 @@ func (s *source) openLanes(key laneKey) (l *lanes, err error) {
 	}
 
 	l.life = wait.NewLifetime()
-	go l.fetchQuickly()
-	go l.pollEnds()
+	for _, loop := range []func(){l.fetchQuickly, l.pollEnds, l.watchLeaders} {
+		go func() {
+			defer panics.Recover(l.fail)
+
+			loop()
+		}()
+	}
+
 	return l, nil
+}
+
+// fail ends the lanes after a panic. Each of their readers gets the error, and later ones get new lanes.
+func (l *lanes) fail(bug error) {
+	l.source.lanesMu.Lock()
+	l.closeLocked()
+	l.source.lanesMu.Unlock()
+
+	l.mu.Lock()
+	l.bug = bug
+	l.mu.Unlock()
+
+	for _, a := range l.openAsks() {
+		l.deliver(a, answer{err: bug})
+	}
+}
+
+// openAsks returns the asks that have no answer yet.
+func (l *lanes) openAsks() []*ask {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	return slices.DeleteFunc(slices.Concat(l.behind, l.atEnd), isDone)
 }
 
 func (s *source) countReaders() (readers int) {
@@ -160,14 +191,27 @@ func (l *lanes) leave() {
 	defer l.source.lanesMu.Unlock()
 
 	if l.readers--; l.readers == 0 {
-		delete(l.source.lanes, l.key)
-		l.life.End()
+		l.closeLocked()
 	}
+}
+
+func (l *lanes) closeLocked() {
+	if l.source.lanes[l.key] == l {
+		delete(l.source.lanes, l.key)
+	}
+
+	l.life.End()
 }
 
 func (l *lanes) add(a *ask) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
+	if l.bug != nil {
+		a.isDone = true
+		a.answers <- answer{err: l.bug}
+		return
+	}
 
 	if a.isAtEnd {
 		l.atEnd = append(l.atEnd, a)
@@ -328,6 +372,10 @@ func (l *lanes) fetch(client *kgo.Client, asks []*ask, maxWait time.Duration, ma
 	response, err := sendFetch(l.life, client, request)
 	if session.update(response, err) {
 		return 0
+	}
+
+	if l.life.Err() != nil {
+		return 0 // the readers have left, or get the error of a panic
 	}
 
 	if err != nil {

@@ -276,10 +276,9 @@ func (e *endpoint) findRange(ctx context.Context, topic string) (topicRange, err
 		return topicRange{}, err
 	}
 
-	admin := kadm.NewClient(client)
 	found := topicRange{name: topic, id: fmt.Sprintf("%x", info.id[:])}
-	if found.start, err = offsetsByPartition(admin.ListStartOffsets(ctx, topic)); err == nil {
-		found.end, err = offsetsByPartition(admin.ListCommittedOffsets(ctx, topic))
+	if found.start, err = (offsetListing{millis: logStart}).ofTopic(ctx, client, topic, info); err == nil {
+		found.end, err = offsetListing{millis: logEnd, isolation: 1}.ofTopic(ctx, client, topic, info)
 	}
 
 	if err != nil {
@@ -289,11 +288,21 @@ func (e *endpoint) findRange(ctx context.Context, topic string) (topicRange, err
 	return found, nil
 }
 
-func offsetsByPartition(listed kadm.ListedOffsets, err error) (map[int32]int64, error) {
-	offsets := map[int32]int64{}
-	listed.Each(func(o kadm.ListedOffset) { offsets[o.Partition] = o.Offset })
+// ofTopic returns an offset for each partition of a topic.
+func (l offsetListing) ofTopic(ctx context.Context, client *kgo.Client, topic string, info topicInfo) (_ map[int32]int64, err error) {
+	var partitions []ledPartition
+	for number := range info.leaders {
+		partitions = append(partitions, info.withEpoch(topicPartition{topic, number}))
+	}
 
-	return offsets, cmp.Or(err, listed.Error())
+	results, offsets := offsetResults{}, map[int32]int64{}
+	l.send(ctx, client, partitions, results)
+	for _, p := range partitions {
+		result := results.of(p.topicPartition)
+		offsets[p.number], err = result.offset, cmp.Or(err, result.err)
+	}
+
+	return offsets, err
 }
 
 // scanPause is how long scanTopic waits for records before it asks whether they still exist.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -34,6 +35,17 @@ type topicInfo struct {
 	id         kadm.TopicID
 	leaders    map[int32]partitionLeader
 	isInternal bool
+	// isUnconfirmed means that it may be the answer of a deposed broker.
+	isUnconfirmed bool
+}
+
+// withEpoch returns a partition of the topic with the epoch of its leader.
+func (t topicInfo) withEpoch(partition topicPartition) ledPartition {
+	if leader, ok := t.leaders[partition.number]; ok {
+		return ledPartition{partition, leader.epoch}
+	}
+
+	return ledPartition{partition, -1}
 }
 
 type topicResult struct {
@@ -42,6 +54,10 @@ type topicResult struct {
 }
 
 type topicResults map[string]topicResult
+
+func (t topicResults) withEpochs(partitions []topicPartition) []ledPartition {
+	return lists.Map(partitions, func(p topicPartition) ledPartition { return t[p.topic].withEpoch(p) })
+}
 
 var errNotAnswered = errors.New("the answer lacks the topic")
 
@@ -116,27 +132,25 @@ func (e *endpoint) explainTopicError(topic string, err error) error {
 	return e.wrapTopicError(topic, "metadata", err)
 }
 
-// sendMetadata asks for all topics if topics is nil.
-func (e *endpoint) sendMetadata(ctx context.Context, topics []kmsg.MetadataRequestTopic) (response *kmsg.MetadataResponse, cluster string, err error) {
+// newMetadataRequest asks for all topics if topics is nil.
+func newMetadataRequest(topics []kmsg.MetadataRequestTopic) kmsg.MetadataRequest {
+	request := kmsg.NewMetadataRequest()
+	request.Topics = topics
+	return request
+}
+
+func clusterOf(response *kmsg.MetadataResponse) string { return *cmp.Or(response.ClusterID, new("")) }
+
+func (e *endpoint) askMetadata(ctx context.Context, topics []kmsg.MetadataRequestTopic) (topicResults, error) {
 	client, err := e.sharedClient()
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 
 	ctx, cancel := e.withQueryTimeout(ctx)
 	defer cancel()
 
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = topics
-	if response, err = request.RequestWith(ctx, client); err == nil && response.ClusterID != nil {
-		cluster = *response.ClusterID
-	}
-
-	return response, cluster, err
-}
-
-func (e *endpoint) askMetadata(ctx context.Context, topics []kmsg.MetadataRequestTopic) (topicResults, error) {
-	response, cluster, err := e.sendMetadata(ctx, topics)
+	response, isConfirmed, err := e.askTwoBrokers(ctx, client, newMetadataRequest(topics))
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +162,10 @@ func (e *endpoint) askMetadata(ctx context.Context, topics []kmsg.MetadataReques
 
 	results, partitions := make(topicResults, len(response.Topics)), 0
 	for _, topic := range response.Topics {
-		info := topicInfo{cluster: cluster, id: topic.TopicID, isInternal: topic.IsInternal, leaders: make(map[int32]partitionLeader, len(topic.Partitions))}
+		info := topicInfo{
+			cluster: clusterOf(response), id: topic.TopicID, isInternal: topic.IsInternal, isUnconfirmed: !isConfirmed,
+			leaders: make(map[int32]partitionLeader, len(topic.Partitions)),
+		}
 		for _, p := range topic.Partitions {
 			info.leaders[p.Partition] = partitionLeader{id: p.Leader, epoch: p.LeaderEpoch, address: addresses[p.Leader]}
 		}
@@ -164,12 +181,20 @@ func (e *endpoint) askMetadata(ctx context.Context, topics []kmsg.MetadataReques
 
 // clusterID asks the brokers for their cluster, without naming a topic.
 func (e *endpoint) clusterID(ctx context.Context) (string, error) {
-	_, cluster, err := e.sendMetadata(ctx, []kmsg.MetadataRequestTopic{})
+	client, err := e.sharedClient()
+	if err != nil {
+		return "", err
+	}
+
+	ctx, cancel := e.withQueryTimeout(ctx)
+	defer cancel()
+
+	response, err := new(newMetadataRequest([]kmsg.MetadataRequestTopic{})).RequestWith(ctx, client)
 	if err != nil {
 		return "", e.wrapError("metadata", err)
 	}
 
-	return cluster, nil
+	return clusterOf(response), nil
 }
 
 // isInCluster reports whether a topic is also in the cluster of an output of the route. Two URLs may lead to one

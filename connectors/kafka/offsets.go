@@ -3,20 +3,24 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/mqbridge/mqb/internal/combine"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // offsetCalls lets the partitions of a source share their requests about offsets. Each request names only the
 // partitions that have asked, and has a result for each.
 type offsetCalls struct {
-	listed    combine.Group[int64, []topicPartition, offsetResults]
+	listed    combine.Group[int64, []ledPartition, offsetResults]
 	epochs    combine.Group[struct{}, epochQuestion, offsetResults]
 	committed combine.Group[struct{}, []topicPartition, offsetResults]
 	commits   combine.Group[struct{}, groupCommit, offsetResults]
@@ -79,31 +83,66 @@ const (
 	logStart = -2
 )
 
+// ledPartition is a partition with the epoch of its leader, or -1. A deposed leader refuses a request that names it.
+type ledPartition struct {
+	topicPartition
+	leaderEpoch int32
+}
+
 // listOffsets returns the first offsets at or after a time in milliseconds, or -1 if there is none.
-func (s *source) listOffsets(ctx context.Context, millis int64, partitions ...topicPartition) (offsetResults, error) {
+func (s *source) listOffsets(ctx context.Context, millis int64, partitions ...ledPartition) (offsetResults, error) {
 	if len(partitions) == 0 {
 		return offsetResults{}, nil
 	}
 
-	return s.offsets.listed.Do(ctx, millis, slices.Clone(partitions), offsetRequest(s, func(ctx context.Context, client *kgo.Client, asked [][]topicPartition, results offsetResults) error {
-		request := kmsg.NewPtrListOffsetsRequest()
-		for name, numbers := range byTopic(asked) {
-			topic := kmsg.ListOffsetsRequestTopic{Topic: name}
-			for _, number := range numbers {
-				partition := kmsg.NewListOffsetsRequestTopicPartition()
-				partition.Partition, partition.Timestamp = number, millis
-				topic.Partitions = append(topic.Partitions, partition)
-			}
+	return s.offsets.listed.Do(ctx, millis, slices.Clone(partitions), offsetRequest(s, func(ctx context.Context, client *kgo.Client, asked [][]ledPartition, results offsetResults) error {
+		offsetListing{millis: millis}.send(ctx, client, slices.Concat(asked...), results)
+		return nil
+	}))
+}
 
-			request.Topics = append(request.Topics, topic)
+// offsetListing is a request for one offset of each partition.
+type offsetListing struct {
+	millis    int64
+	isolation int8 // 1 for committed records
+}
+
+// send asks again while a broker doesn't know a leader's epoch. The client chooses the broker, and may choose a deposed one.
+func (l offsetListing) send(ctx context.Context, client *kgo.Client, partitions []ledPartition, results offsetResults) {
+	epochs := map[topicPartition]int32{}
+	for _, p := range partitions {
+		if known, ok := epochs[p.topicPartition]; !ok || known < p.leaderEpoch {
+			epochs[p.topicPartition] = p.leaderEpoch
 		}
+	}
 
-		for _, shard := range client.RequestSharded(ctx, request) {
+	for began := time.Now(); ; {
+		for _, shard := range client.RequestSharded(ctx, l.newRequest(epochs)) {
 			addListed(results, shard)
 		}
 
-		return nil
-	}))
+		maps.DeleteFunc(epochs, func(p topicPartition, _ int32) bool { return !errors.Is(results[p].err, kerr.UnknownLeaderEpoch) })
+		if len(epochs) == 0 || time.Since(began) > unreachableAfter || wait.Sleep(ctx, fetchWait/2) != nil {
+			return
+		}
+	}
+}
+
+func (l offsetListing) newRequest(epochs map[topicPartition]int32) *kmsg.ListOffsetsRequest {
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.IsolationLevel = l.isolation
+	for name, numbers := range byTopic([][]topicPartition{slices.Collect(maps.Keys(epochs))}) {
+		topic := kmsg.ListOffsetsRequestTopic{Topic: name}
+		for _, number := range numbers {
+			partition := kmsg.NewListOffsetsRequestTopicPartition()
+			partition.Partition, partition.Timestamp, partition.CurrentLeaderEpoch = number, l.millis, epochs[topicPartition{name, number}]
+			topic.Partitions = append(topic.Partitions, partition)
+		}
+
+		request.Topics = append(request.Topics, topic)
+	}
+
+	return request
 }
 
 // addListed adds the result of one broker. Its failure doesn't affect the partitions of the others.
@@ -123,16 +162,16 @@ func addListed(results offsetResults, shard kgo.ResponseShard) {
 	}
 }
 
-func (s *source) listOffset(ctx context.Context, millis int64, partition topicPartition) (int64, error) {
+func (s *source) listOffset(ctx context.Context, millis int64, partition ledPartition) (int64, error) {
 	all, err := s.listOffsets(ctx, millis, partition)
-	result := all.of(partition)
+	result := all.of(partition.topicPartition)
 	return result.offset, cmp.Or(err, result.err)
 }
 
 // offsetRange contains the first and the next offset of a log.
 type offsetRange struct{ start, end int64 }
 
-func (s *source) logBounds(ctx context.Context, partition topicPartition) (log offsetRange, err error) {
+func (s *source) logBounds(ctx context.Context, partition ledPartition) (log offsetRange, err error) {
 	if log.start, err = s.listOffset(ctx, logStart, partition); err == nil {
 		log.end, err = s.listOffset(ctx, logEnd, partition)
 	}
@@ -206,6 +245,10 @@ func (s *source) committedOffsets(ctx context.Context, partitions ...topicPartit
 }
 
 func (s *source) askCommitted(ctx context.Context, client *kgo.Client, asked [][]topicPartition, results offsetResults) error {
+	if err := s.confirmCoordinator(ctx, client, s.config.GroupID); err != nil {
+		return err
+	}
+
 	request := kmsg.NewPtrOffsetFetchRequest()
 	request.Group, request.RequireStable = s.config.GroupID, true // a transaction may be about to move an offset
 	for name, numbers := range byTopic(asked) {

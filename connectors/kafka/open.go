@@ -26,7 +26,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	s.warnOfMissing(ctx, claim.Log)
 	r := &reader{source: s, claim: claim, name: partition.topic, partition: partition.number, drain: -1}
 	if err := r.findStart(ctx); err != nil {
-		return nil, err
+		return nil, r.described.doubtGap(err)
 	}
 
 	r.life = wait.NewLifetime()
@@ -44,6 +44,7 @@ func (r *reader) findStart(ctx context.Context) error {
 		return err
 	}
 
+	r.described = topic
 	r.source.deleted.note(r.name, false)
 	if err := r.readStoredSettings(ctx); err != nil {
 		return err
@@ -57,7 +58,7 @@ func (r *reader) findStart(ctx context.Context) error {
 		return r.wrapError("open", errNoPartition)
 	}
 
-	log, err := r.source.logBounds(ctx, r.location())
+	log, err := r.source.logBounds(ctx, topic.withEpoch(r.location()))
 	if err != nil {
 		return err
 	}
@@ -84,7 +85,7 @@ func (r *reader) findStart(ctx context.Context) error {
 	}
 
 	if until := r.claim.Times.Until; !until.IsZero() {
-		if r.drain, err = r.source.offsetAt(ctx, r.location(), log, until); err != nil {
+		if r.drain, err = r.source.offsetAt(ctx, topic.withEpoch(r.location()), log, until); err != nil {
 			return err
 		}
 	}

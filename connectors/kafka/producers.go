@@ -1,7 +1,9 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -18,7 +20,44 @@ type producer struct {
 	health health
 	// growths is that of the sink's topics when the client last knew all their partitions.
 	growths int64
+
+	mu sync.Mutex
+	// limits has the lowest batchLimit that the client has got for each topic. It keeps the first one of a partition.
+	limits map[string]int32
 }
+
+// noteLimit returns limit.
+func (p *producer) noteLimit(topic string, limit int32) int32 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.limits[topic] = min(cmp.Or(p.limits[topic], limit), limit)
+	return limit
+}
+
+// checkLimit returns an error if the client has refused a record by a limit that has been raised since. Only a new
+// client takes such a record.
+func (p *producer) checkLimit(ctx context.Context, s *sink, topic string) error {
+	p.mu.Lock()
+	old := p.limits[topic]
+	p.mu.Unlock()
+
+	if s.settings.batchBytes > 0 || old == maxBatchBytes {
+		return nil // the user or the broker has decided
+	}
+
+	if err := s.rereadLimit(ctx, topic); err != nil && !isDenied(err) {
+		return err
+	}
+
+	if s.batchLimit(topic) <= old {
+		return nil
+	}
+
+	return s.wrapTopicError(topic, "produce", errLimitRaised)
+}
+
+var errLimitRaised = errors.New("max.message.bytes has been raised, so a new producer sends the records again")
 
 // learnPartitions waits until the client knows the partitions that a later run has found. By itself it looks only every
 // five minutes, and would put the records of a faithful copy into other partitions until then.
@@ -43,8 +82,9 @@ func (p *producer) learnPartitions(ctx context.Context, s *sink) error {
 }
 
 func (s *sink) newProducer(options ...kgo.Opt) (p *producer, err error) {
-	p = &producer{}
-	p.client, err = dial.Client(s.settings.dial, slices.Concat(s.producerOptions(), options, []kgo.Opt{kgo.WithHooks(&p.health)})...)
+	p = &producer{limits: map[string]int32{}}
+	own := []kgo.Opt{kgo.WithHooks(&p.health), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return p.noteLimit(topic, s.batchLimit(topic)) })}
+	p.client, err = dial.Client(s.settings.dial, slices.Concat(s.producerOptions(), options, own)...)
 	return p, err
 }
 

@@ -53,6 +53,9 @@ type reader struct {
 	// reading is held during Read. It guards the fields below, except for the gauge.
 	reading sync.Mutex
 
+	// described is the last description of the topic.
+	described topicInfo
+
 	topic [16]byte
 	next  int64 // offset to read next
 	epoch int32 // leader epoch of the record before it
@@ -124,7 +127,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 		}
 
 		if err := r.fetchRecords(ctx); err != nil {
-			return nil, err
+			return nil, r.described.doubtGap(err)
 		}
 	}
 }

@@ -13,7 +13,7 @@ var _ connectors.Seeker = (*source)(nil)
 
 // Seek implements connectors.Seeker. It accepts only offsets that the partition has.
 func (s *source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
-	return s.seek(ctx, p, func(_ context.Context, _ topicPartition, log offsetRange) (int64, error) {
+	return s.seek(ctx, p, func(_ context.Context, _ ledPartition, log offsetRange) (int64, error) {
 		switch value {
 		case "earliest":
 			return log.start, nil
@@ -31,7 +31,7 @@ func (s *source) Seek(ctx context.Context, p connectors.Partition, value string)
 }
 
 // offsetChooser returns an offset within a log.
-type offsetChooser func(ctx context.Context, partition topicPartition, log offsetRange) (int64, error)
+type offsetChooser func(ctx context.Context, partition ledPartition, log offsetRange) (int64, error)
 
 func (s *source) seek(ctx context.Context, p connectors.Partition, choose offsetChooser) (message.Position, error) {
 	partition, err := s.locate(p)
@@ -44,13 +44,13 @@ func (s *source) seek(ctx context.Context, p connectors.Partition, choose offset
 		return message.Position{}, err
 	}
 
-	log, err := s.logBounds(ctx, partition)
+	log, err := s.logBounds(ctx, topic.withEpoch(partition))
 	if err != nil {
 		return message.Position{}, err
 	}
 
 	at := position{topic: topic.id, epoch: -1}
-	if at.offset, err = choose(ctx, partition, log); err != nil {
+	if at.offset, err = choose(ctx, topic.withEpoch(partition), log); err != nil {
 		return message.Position{}, err
 	}
 

@@ -187,11 +187,39 @@ func (s *sender) sendGroup(ctx context.Context, group []*kgo.Record) error {
 	s.pending.Wait()
 	hook.At("kafka.answered")
 
-	if s.lastFailure != nil {
-		s.learnLimit(group)
+	if s.lastFailure == nil {
+		return err
 	}
 
-	return err
+	s.learnLimit(group)
+	if err != nil {
+		return err
+	}
+
+	return s.confirmLimits(ctx, through, group)
+}
+
+// confirmLimits returns an error for all records if one is only too large for an outdated producer.
+func (s *sender) confirmLimits(ctx context.Context, through *producer, group []*kgo.Record) error {
+	isChecked := map[string]bool{}
+	for _, r := range group {
+		if !errors.Is(s.failed[r], kerr.MessageTooLarge) || isChecked[r.Topic] {
+			continue
+		}
+
+		isChecked[r.Topic] = true
+		err := through.checkLimit(ctx, s.sink, r.Topic)
+		if errors.Is(err, errLimitRaised) && !s.isTransactional {
+			s.abandonClient()
+			s.sink.producers.dropIdle()
+		}
+
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // waitForAnswers waits for the responses while the brokers are reachable. The client has its own time

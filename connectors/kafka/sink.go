@@ -114,7 +114,7 @@ func (s *sink) Close() error {
 
 // producerOptions returns the options for the client of a writer.
 func (s *sink) producerOptions() []kgo.Opt {
-	return append(s.settings.producerOptions(), kgo.RecordPartitioner(s.partitioner()), kgo.ProducerBatchMaxBytesFn(s.batchLimit))
+	return append(s.settings.producerOptions(), kgo.RecordPartitioner(s.partitioner()))
 }
 
 // partitioner hashes keys like librdkafka, so a key stays in the same partition after a move from

@@ -35,6 +35,8 @@ type source struct {
 
 	lanesMu sync.Mutex
 	lanes   map[laneKey]*lanes
+	// Tests change this limit.
+	leaderCheckInterval time.Duration
 
 	// observed is the last state that Backlogs saw, by partition.
 	observed map[topicPartition]observation
@@ -47,7 +49,7 @@ type source struct {
 const maxCommitRest = 500 * time.Millisecond
 
 func newSource(config *Config, spec *route.Spec) (*source, error) {
-	s := &source{lanes: map[laneKey]*lanes{}, deleted: deletedTopics{missed: map[string]bool{}}}
+	s := &source{lanes: map[laneKey]*lanes{}, leaderCheckInterval: leaderCheckInterval, deleted: deletedTopics{missed: map[string]bool{}}}
 	s.topics, _ = parseSelection(config.Topic) // init reports the error
 	s.offsets.commits.Rest = func() time.Duration { return min(4*wait.Rest(s.countReaders()), maxCommitRest) }
 	return s, s.init(config, spec, route.Input)
@@ -189,7 +191,7 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		err = &connectors.Error{Class: connectors.ClassGap, Err: err, Hint: "to read the new topic, run mqbctl checkpoint reset " + s.spec.Name + " --partition " + p.ID}
 	}
 
-	return "", s.wrapTopicError(s.topicOf(p), "identify "+p.ID, err)
+	return "", s.wrapTopicError(s.topicOf(p), "identify "+p.ID, t.doubtGap(err))
 }
 
 // Check connects, describes the topics and refuses a group with active members.

@@ -12,13 +12,13 @@ var _ connectors.TimeSeeker = (*source)(nil)
 
 // SeekTime implements connectors.TimeSeeker.
 func (s *source) SeekTime(ctx context.Context, p connectors.Partition, t time.Time) (message.Position, error) {
-	return s.seek(ctx, p, func(ctx context.Context, partition topicPartition, log offsetRange) (int64, error) {
+	return s.seek(ctx, p, func(ctx context.Context, partition ledPartition, log offsetRange) (int64, error) {
 		return s.offsetAt(ctx, partition, log, t)
 	})
 }
 
 // offsetAt returns the offset of the first record at or after t, or the end of the log.
-func (s *source) offsetAt(ctx context.Context, partition topicPartition, log offsetRange, t time.Time) (int64, error) {
+func (s *source) offsetAt(ctx context.Context, partition ledPartition, log offsetRange, t time.Time) (int64, error) {
 	// Negative times have special meanings, such as "latest".
 	found, err := s.listOffset(ctx, max(0, connectors.CeilTime(t, time.Millisecond).UnixMilli()), partition)
 	if err != nil {
@@ -34,7 +34,7 @@ func (s *source) offsetAt(ctx context.Context, partition topicPartition, log off
 
 // startAtSince returns the first offset of a partition that starts at a time.
 func (r *reader) startAtSince(ctx context.Context, log offsetRange) (int64, error) {
-	offset, err := r.source.offsetAt(ctx, r.location(), log, r.claim.Times.Since)
+	offset, err := r.source.offsetAt(ctx, r.described.withEpoch(r.location()), log, r.claim.Times.Since)
 	if err == nil && offset == log.start && log.start > 0 {
 		r.claim.WarnOfRetention()
 	}

@@ -98,6 +98,23 @@ func (s *sink) batchLimit(name string) int32 {
 	return max(cmp.Or(s.settings.batchBytes, min(topic.maxBytes, maxBatchBytes)), minBatchBytes)
 }
 
+// rereadLimit updates the batchLimit of a topic.
+func (s *sink) rereadLimit(ctx context.Context, name string) error {
+	config, err := s.readConfig(ctx, name)
+	if topic := s.topics.get(name); err == nil && topic.partitions > 0 {
+		topic.maxBytes = config.maxBytes()
+		s.topics.put(name, topic)
+	}
+
+	return err
+}
+
+// maxBytes is 0 if the limit is unknown.
+func (c topicConfig) maxBytes() int32 {
+	limit, _ := strconv.ParseInt(c[maxMessageBytes], 10, 32)
+	return int32(limit)
+}
+
 // leavesSizeToBroker reports whether the client can't tell if a record fits, since it measures records
 // before compression. The writer then bounds the batches, and sends a larger record alone.
 func (s *sink) leavesSizeToBroker(topic topicSettings) bool {
@@ -175,8 +192,7 @@ func (s *sink) lookUpTopic(ctx context.Context, name string, request topicReques
 	}
 
 	s.compareSettings(name, shape, config, log)
-	maxBytes, _ := strconv.ParseInt(config[maxMessageBytes], 10, 32)
-	topic := topicSettings{partitions: int32(len(info.leaders)), maxBytes: int32(maxBytes), isAppendTime: config[timestampType] == "LogAppendTime"}
+	topic := topicSettings{partitions: int32(len(info.leaders)), maxBytes: config.maxBytes(), isAppendTime: config[timestampType] == "LogAppendTime"}
 	if config != nil {
 		topic.retention = config.retains(retentionTime)
 	}

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"runtime/debug"
 	"slices"
 	"sync/atomic"
 
@@ -16,6 +14,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -146,20 +145,20 @@ func recordsOf(requests ...*commitRequest) iter.Seq[*kgo.Record] {
 
 // commitRound finishes all requests.
 func (s *session) commitRound(round []*commitRequest) {
+	var bug error
 	defer func() {
-		var bug error
-		if value := recover(); value != nil { // no run supervises this goroutine
-			bug = &connectors.Error{Class: connectors.ClassBug, Err: fmt.Errorf("panic: %v\n%s", value, debug.Stack())}
-			s.end(bug)
-			s.abandonClient()
-		}
-
 		for _, request := range round {
 			if !request.isFinished() {
 				request.answer(cmp.Or(bug, s.neighborError()))
 			}
 		}
 	}()
+
+	defer panics.Recover(func(err error) {
+		bug = err
+		s.end(bug)
+		s.abandonClient()
+	})
 
 	if s.life.Err() == nil {
 		s.commitTogether(finishFailed(round, func(request *commitRequest) error { return request.prepare(s.life) }))

@@ -13,6 +13,7 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -185,12 +186,10 @@ func (s *session) neighborError() error {
 func (s *session) run() {
 	defer s.abandonClient()
 
-	ctx, cancel := s.sink.withQueryTimeout(s.life)
-	if _, _, err := s.client.ProducerID(ctx); err != nil {
+	if err := panics.Guard(s.takeID)(); err != nil {
 		s.end(s.sink.wrapError("take a transactional id", err))
 	}
 
-	cancel()
 	close(s.ready)
 
 	for isLast := false; !isLast; {
@@ -206,6 +205,14 @@ func (s *session) run() {
 			endTurn()
 		}
 	}
+}
+
+func (s *session) takeID() error {
+	ctx, cancel := s.sink.withQueryTimeout(s.life)
+	defer cancel()
+
+	_, _, err := s.client.ProducerID(ctx)
+	return err
 }
 
 // awaitQuota keeps pauses out of transactions, which the brokers abort after transactionTimeout. Under a tight quota,

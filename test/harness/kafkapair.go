@@ -100,13 +100,44 @@ func (p *KafkaPair) create(t testing.TB, name string, partitions int, replicas [
 	p.First.awaitLeaders(t, kadm.NewClient(p.client), name, partitions)
 }
 
+// MoveGroups makes the second broker the coordinator of all groups.
+func (p *KafkaPair) MoveGroups(t testing.TB) {
+	t.Helper()
+	const topic = "__consumer_offsets"
+	admin := kadm.NewClient(p.client)
+	p.awaitBrokers(t, 2)
+	topics, err := admin.ListTopicsWithInternal(t.Context(), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var moves kadm.AlterPartitionAssignmentsReq
+	for partition := range topics[topic].Partitions {
+		moves.Assign(topic, partition, []int32{secondNode, firstNode})
+	}
+
+	results, err := admin.AlterPartitionAssignments(t.Context(), moves)
+	if err := errors.Join(err, results.Error()); err != nil {
+		t.Fatalf("harness: move the groups: %v", err)
+	}
+
+	p.ledBySecond = append(p.ledBySecond, topic)
+	p.Rejoin(t)
+}
+
+// CutController deposes the second broker, whose clients stay connected.
+func (p *KafkaPair) CutController(t testing.TB) {
+	t.Helper()
+	p.toController.Cut()
+	p.awaitBrokers(t, 1)
+	Eventually(t, pairPatience, func() error { return p.checkLeader(t.Context(), firstNode, firstNode, 1, p.ledBySecond...) })
+}
+
 // Isolate cuts the second broker off from everybody, and waits until the first one leads all partitions.
 func (p *KafkaPair) Isolate(t testing.TB) {
 	t.Helper()
-	p.toController.Cut()
 	p.toSecond.Cut()
-	p.awaitBrokers(t, 1)
-	Eventually(t, pairPatience, func() error { return p.checkLeader(t.Context(), firstNode, firstNode, 1, p.ledBySecond...) })
+	p.CutController(t)
 }
 
 // AdmitClients follows Isolate. Clients reach the second broker again, but it still hasn't heard of its successor.

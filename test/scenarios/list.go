@@ -138,6 +138,8 @@ var List = []Group{
 			Tests: in(system, "TestFencedRoutesOutlastAnOutageOfEtcd", "TestRunsThatContinueMakeWayForAnUnseenSuccessor")},
 		{What: "a Kafka broker without its controller answers with old positions", Holds: "no position goes back, and no reset is advised",
 			Tests: all(in("checkpoint/kafka", "TestAnOldAnswerOfADeposedLeaderCostsNoPosition"), in("connectors/kafka", "TestARunThatFindsAnOldRecordWritesNothingWhenItLeaves"))},
+		{What: "a Kafka broker without its controller answers an input", Holds: "the reader moves to the new leader, and reports no gap",
+			Tests: in("connectors/kafka", "TestAnInputBelievesNoDeposedBroker", "TestAGapNeedsTheWordOfTwoBrokers")},
 		{What: "an owner froze inside its transaction, with locks", Holds: "the successor ends its session and writes within 2 × TTL",
 			Tests: all(in(system, "TestZombieThatHoldsTheSinksLocksIsRefusedAndDelaysNobody"), in("connectors/sqlx", "TestFrozenOwnerIsEndedByItsSuccessorAndWritesNothingWhenItWakes"),
 				in("checkpoint/mysql", "TestFrozenOwnerThatHoldsTheRowLosesIt"))},
