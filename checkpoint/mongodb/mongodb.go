@@ -17,7 +17,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -152,6 +154,11 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 		return wrapError("swap", key, err)
 	}
 
+	// A transaction may read from a deposed primary, so its caller has to find the reason with Load.
+	if mongo.SessionFromContext(ctx) != nil {
+		return checkpoint.ErrConflict
+	}
+
 	// No call deletes a record, so a missing one means that the database went back.
 	err = s.records.FindOne(ctx, filter[:1], options.FindOne().SetProjection(bson.D{{Key: "version", Value: 1}})).Err()
 	if errors.Is(err, mongo.ErrNoDocuments) {
@@ -174,8 +181,16 @@ func (s *Store) insertRecord(ctx context.Context, doc document) error {
 func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	// Linearizable reads support only one document. Majority reads are sufficient here.
-	records := s.records.Clone(options.Collection().SetReadConcern(readconcern.Majority()))
+
+	// After a linearizable read, the server has a write confirmed by a majority. So each record is current, though
+	// they aren't from a single point in time.
+	records := s.records
+	if staleread.IsAllowed(ctx) {
+		records = records.Clone(options.Collection().SetReadConcern(readconcern.Majority()))
+	} else if err := s.refuseSecondary(ctx); err != nil {
+		return nil, wrapError("list", prefix, err)
+	}
+
 	filter := bson.D{{Key: "_id", Value: bson.D{{Key: "$gte", Value: prefix}, {Key: "$lt", Value: prefix + highestRune}}}}
 	cursor, err := records.Find(ctx, filter, options.Find().SetSort(bson.D{{Key: "_id", Value: 1}}))
 	if err != nil {
@@ -194,6 +209,19 @@ func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, er
 	}
 
 	return entries, nil
+}
+
+var errSecondary = cause.Mark(errors.New("the server is a secondary (use the address of the primary, or of the replica set)"), cause.Cause{Kind: cause.ReadOnly})
+
+// refuseSecondary fails at once if the URL leads to a secondary. The driver would repeat a linearizable read until its
+// timeout, and then hide the reason.
+func (s *Store) refuseSecondary(ctx context.Context) error {
+	answer, err := dial.AskServer(ctx, s.client)
+	if err == nil && answer.IsSecondary {
+		return errSecondary
+	}
+
+	return err
 }
 
 // highestRune is the highest Unicode character, which no key contains.

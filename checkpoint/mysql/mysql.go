@@ -141,11 +141,9 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 
 // lockedError adds the record as last committed, which names the session that holds the lock.
 func (s *Store) lockedError(ctx context.Context, key string) error {
-	var body []byte
-	if s.DB.QueryRowContext(ctx, "SELECT record FROM "+s.Name+" WHERE `key` = ?", key).Scan(&body) == nil {
-		if rec, err := checkpoint.Decode(body); err == nil {
-			return fmt.Errorf("load: %w", &checkpoint.LockedError{Key: key, Committed: rec})
-		}
+	// A key is the first one with itself as a prefix.
+	if entries, _ := s.List(ctx, key); len(entries) > 0 && entries[0].Key == key && entries[0].Err == nil {
+		return fmt.Errorf("load: %w", &checkpoint.LockedError{Key: key, Committed: entries[0].Record})
 	}
 
 	return fmt.Errorf("load %s: %w", key, checkpoint.ErrLocked)

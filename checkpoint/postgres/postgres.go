@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/pool"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -120,7 +121,7 @@ func OpenWith(ctx context.Context, url, table string, opt Options) (*Store, erro
 		db:       db,
 		identity: "postgres://" + cfg.Address() + "/" + table,
 		// A plain read may return the version before a pending commit. This read waits
-		// for the commit.
+		// for the commit. Its lock is a write, which confirms the answer (see probe).
 		load:          `SELECT record FROM ` + name + ` WHERE key = $1 FOR SHARE`,
 		loadCommitted: `SELECT record FROM ` + name + ` WHERE key = $1`,
 		insert: `INSERT INTO ` + name + ` (key, epoch, run, version, record) VALUES ($1, $2, $3, $4, $5)
@@ -193,27 +194,6 @@ const tableDefinition = ` (
 	record  text NOT NULL
 ) WITH (fillfactor = 50)`
 
-// withRollback calls run in a transaction that changes nothing.
-func withRollback(ctx context.Context, db *dial.Client, run func(*dial.Conn) error) error {
-	conn, err := db.Acquire(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Release()
-
-	if _, err := conn.Exec(ctx, conn.BeginSQL()); err != nil {
-		return err
-	}
-
-	if err := run(conn); err != nil {
-		_, _ = conn.Exec(ctx, "ROLLBACK") // otherwise Release closes the connection
-		return err
-	}
-
-	_, err = conn.Exec(ctx, "ROLLBACK")
-	return err
-}
-
 // Remove implements checkpoint.Remover.
 func (s *Store) Remove(ctx context.Context, prefix string) error {
 	if _, err := s.db.Exec(ctx, s.remove, prefix); err != nil {
@@ -241,7 +221,7 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 			return checkpoint.Record{}, wrapError("load", key, err)
 		}
 
-		absent, err := s.isAbsent(ctx, key)
+		absent, err := s.probe(ctx, key, !staleread.IsAllowed(ctx), nil)
 		if err != nil {
 			return checkpoint.Record{}, wrapError("load", key, err)
 		}
@@ -255,25 +235,13 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 // lockedError adds the record as last committed, which names the session that holds the lock.
 func (s *Store) lockedError(ctx context.Context, key string, err error) error {
 	var body []byte
-	if s.db.QueryRow(ctx, s.loadCommitted, key).Scan(&body) == nil {
+	if s.readRows(ctx, func(row pgx.Rows) error { return row.Scan(&body) }, s.loadCommitted, key) == nil {
 		if rec, decodeErr := checkpoint.Decode(body); decodeErr == nil {
 			return fmt.Errorf("load: %w", &checkpoint.LockedError{Key: key, Committed: rec})
 		}
 	}
 
 	return wrapError("load", key, err)
-}
-
-// isAbsent reports whether the record really does not exist. A read cannot see or lock
-// a record that is being created, but a second insert waits for it.
-func (s *Store) isAbsent(ctx context.Context, key string) (absent bool, err error) {
-	err = withRollback(ctx, s.db, func(tx *dial.Conn) error {
-		tag, err := tx.Exec(ctx, s.insertProbe, key)
-		absent = tag.RowsAffected() == 1
-		return err
-	})
-
-	return absent, err
 }
 
 // Swap implements checkpoint.Store.
@@ -297,12 +265,18 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 
 	var swapped, exists bool
 	err = s.db.QueryRow(ctx, s.update, key, int64(expected), int64(rec.Epoch), rec.Run, int64(rec.Version), string(body)).Scan(&swapped, &exists)
+
+	absent := false
+	if err == nil && !swapped && !exists {
+		absent, err = s.probe(ctx, key, true, nil)
+	}
+
 	switch {
 	case err != nil:
 		return wrapError("swap", key, err)
 	case swapped:
 		return nil
-	case !exists:
+	case absent:
 		return fmt.Errorf("swap %s: %w: the record is gone", key, checkpoint.ErrRegressed)
 	}
 
@@ -312,7 +286,7 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 // List implements checkpoint.Store. It returns committed records and does not lock.
 func (s *Store) List(ctx context.Context, prefix string) ([]checkpoint.Entry, error) {
 	entries := []checkpoint.Entry{}
-	_, err := s.db.Rows(ctx, func(row pgx.Rows) error {
+	err := s.readRows(ctx, func(row pgx.Rows) error {
 		var entry checkpoint.Entry
 		var body []byte
 		if err := row.Scan(&entry.Key, &body); err != nil {

@@ -5,11 +5,11 @@ package sqltable
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
+	"github.com/mqbridge/mqb/internal/staleread"
 )
 
 // Table implements checkpoint.Store. It owns DB.
@@ -43,28 +43,27 @@ func (t *Table) wrapError(operation, key string, err error) error {
 // Load implements checkpoint.Store. A plain read may return the version before a pending commit. This
 // one waits for the commit, even if it creates the row.
 func (t *Table) Load(ctx context.Context, key string) (checkpoint.Record, error) {
-	body, err := t.readLocked(ctx, key)
+	body, exists, err := t.readLocked(ctx, key, !staleread.IsAllowed(ctx))
 	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return checkpoint.Record{}, checkpoint.ErrNotFound
 	case err != nil:
-		return checkpoint.Record{}, t.wrapError("load", key, err)
+		return checkpoint.Record{}, fmt.Errorf("load %s: %w", key, err)
+	case !exists:
+		return checkpoint.Record{}, checkpoint.ErrNotFound
 	}
 
 	return checkpoint.Decode(body)
 }
 
-// readLocked reads in its own transaction, since a server need not lock outside of one. It always ends
-// the transaction: a lock timeout undoes only the statement.
-func (t *Table) readLocked(ctx context.Context, key string) (body []byte, err error) {
-	transaction, err := t.DB.BeginTx(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
+// readLocked reads in its own transaction, since a server need not lock outside of one.
+func (t *Table) readLocked(ctx context.Context, key string, mustConfirm bool) (body []byte, exists bool, err error) {
+	err = t.withRollback(ctx, mustConfirm, func(transaction *sql.Tx) error {
+		return sqlrows.Query(ctx, transaction, t.lockSQL(), key).Each([]any{&body}, func() { exists = true })
+	})
 
-	err = transaction.QueryRowContext(ctx, "SELECT record FROM "+t.Name+" WHERE `key` = ?"+t.Lock, key).Scan(&body)
-	return body, errors.Join(err, transaction.Rollback())
+	return body, exists, err
 }
+
+func (t *Table) lockSQL() string { return "SELECT record FROM " + t.Name + " WHERE `key` = ?" + t.Lock }
 
 // recordArgs returns the parameters of an INSERT.
 func recordArgs(key string, expected uint64, rec checkpoint.Record) ([]any, error) {
@@ -74,6 +73,10 @@ func recordArgs(key string, expected uint64, rec checkpoint.Record) ([]any, erro
 	}
 
 	return []any{int64(rec.Epoch), rec.Run, int64(rec.Version), body, key}, nil
+}
+
+func (t *Table) insertSQL() string {
+	return "INSERT INTO " + t.Name + " (epoch, run, version, record, `key`) VALUES (?, ?, ?, ?, ?)"
 }
 
 // updateSQL has the parameters of an INSERT and the expected version, which it compares itself
@@ -120,7 +123,7 @@ func (t *Table) Swap(ctx context.Context, key string, expected uint64, rec check
 		return err
 	}
 
-	statement := "INSERT INTO " + t.Name + " (epoch, run, version, record, `key`) VALUES (?, ?, ?, ?, ?)"
+	statement := t.insertSQL()
 	if expected > 0 {
 		statement, args = t.updateSQL(), append(args, int64(expected))
 	}
@@ -140,14 +143,23 @@ func (t *Table) Swap(ctx context.Context, key string, expected uint64, rec check
 		err = t.DB.QueryRowContext(ctx, "SELECT COUNT(*) FROM "+t.Name+" WHERE `key` = ?", key).Scan(&rows)
 	}
 
-	switch {
-	case err != nil:
+	if err != nil {
 		return t.wrapError("swap", key, err)
-	case rows == 0:
-		return fmt.Errorf("swap %s: %w: the record is gone", key, checkpoint.ErrRegressed)
 	}
 
-	return checkpoint.ErrConflict
+	if rows > 0 {
+		return checkpoint.ErrConflict
+	}
+
+	// A replica may have counted.
+	switch _, exists, err := t.readLocked(ctx, key, true); {
+	case err != nil:
+		return fmt.Errorf("swap %s: %w", key, err)
+	case exists:
+		return checkpoint.ErrConflict
+	}
+
+	return fmt.Errorf("swap %s: %w: the record is gone", key, checkpoint.ErrRegressed)
 }
 
 // highestRune is the highest Unicode character, which no key contains.
@@ -166,13 +178,29 @@ func (t *Table) Remove(ctx context.Context, prefix string) error {
 func (t *Table) List(ctx context.Context, prefix string) (entries []checkpoint.Entry, err error) {
 	var entry checkpoint.Entry
 	var body []byte
-	rows := sqlrows.Query(ctx, t.DB, "SELECT `key`, record FROM "+t.Name+" WHERE `key` >= ? AND `key` < ? ORDER BY `key`", prefix, prefix+highestRune)
-	err = rows.Each([]any{&entry.Key, &body}, func() {
-		entry.Record, entry.Err = checkpoint.Decode(body)
-		entries = append(entries, entry)
-	})
+	list := func(db sqlrows.Querier) error {
+		rows := sqlrows.Query(ctx, db, "SELECT `key`, record FROM "+t.Name+" WHERE `key` >= ? AND `key` < ? ORDER BY `key`", prefix, prefix+highestRune)
+		return rows.Each([]any{&entry.Key, &body}, func() {
+			entry.Record, entry.Err = checkpoint.Decode(body)
+			entries = append(entries, entry)
+		})
+	}
+
+	if !t.hasServer() || staleread.IsAllowed(ctx) {
+		err = t.Classify(list(t.DB))
+	} else {
+		err = t.withRollback(ctx, true, func(transaction *sql.Tx) error {
+			// No record has the empty key, so this locks nothing. But a read-only replica refuses it.
+			if _, err := transaction.ExecContext(ctx, t.lockSQL(), ""); err != nil {
+				return err
+			}
+
+			return list(transaction)
+		})
+	}
+
 	if err != nil {
-		return nil, t.wrapError("list", prefix, err)
+		return nil, fmt.Errorf("list %s: %w", prefix, err)
 	}
 
 	return entries, nil

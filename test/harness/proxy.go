@@ -20,8 +20,9 @@ type Proxy struct {
 	done   chan struct{}
 
 	mu      sync.Mutex
-	conns   map[net.Conn]bool
+	conns   map[net.Conn]*proxyLink
 	isCut   bool
+	cutOnly func(opening []byte) bool // cuts some connections
 	stalled [2]chan struct{}          // per direction; nil if bytes pass, closed by Heal
 	only    func(opening []byte) bool // limits stalled to some connections
 	catch   func(chunk []byte) bool
@@ -51,7 +52,7 @@ func newProxy(t testing.TB, target string, wrap func(net.Listener) net.Listener)
 		t.Fatal(err)
 	}
 
-	p := &Proxy{Addr: l.Addr().String(), target: target, l: wrap(l), done: make(chan struct{}), conns: map[net.Conn]bool{}}
+	p := &Proxy{Addr: l.Addr().String(), target: target, l: wrap(l), done: make(chan struct{}), conns: map[net.Conn]*proxyLink{}}
 	p.wg.Go(p.acceptLoop)
 	t.Cleanup(func() {
 		close(p.done)
@@ -87,7 +88,7 @@ func (p *Proxy) StillIf(match func(opening []byte) bool) {
 func (p *Proxy) Heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.only, p.isCut = nil, false
+	p.only, p.cutOnly, p.isCut = nil, nil, false
 	for d, c := range p.stalled {
 		if c != nil {
 			close(c)
@@ -134,6 +135,19 @@ func (p *Proxy) Cut() {
 	p.Sever()
 }
 
+// CutIf is Cut for connections whose first request match accepts.
+func (p *Proxy) CutIf(match func(opening []byte) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	p.cutOnly = match
+	for c, link := range p.conns {
+		if match(link.opening) {
+			_ = c.Close()
+		}
+	}
+}
+
 // Retarget sends new connections to another server, like a name that moves. Open ones stay where they are.
 func (p *Proxy) Retarget(target string) {
 	p.mu.Lock()
@@ -159,14 +173,14 @@ func (p *Proxy) acceptLoop() {
 			continue
 		}
 
+		link := &proxyLink{mute: make(chan struct{})}
 		p.mu.Lock()
-		p.conns[client], p.conns[server] = true, true
+		p.conns[client], p.conns[server] = link, link
 		if p.isCut {
 			_, _ = client.Close(), server.Close()
 		}
 
 		p.mu.Unlock()
-		link := &proxyLink{mute: make(chan struct{})}
 		p.wg.Go(func() { p.copyChunks(Requests, client, server, link) })
 		p.wg.Go(func() { p.copyChunks(Replies, server, client, link) })
 	}
@@ -238,6 +252,11 @@ func (p *Proxy) passChunk(d Direction, chunk []byte, link *proxyLink) bool {
 	p.mu.Lock()
 	if d == Requests && link.opening == nil {
 		link.opening = slices.Clone(chunk[:min(len(chunk), 4<<10)])
+	}
+
+	if p.cutOnly != nil && p.cutOnly(link.opening) {
+		p.mu.Unlock()
+		return false
 	}
 
 	var hold chan struct{}

@@ -202,6 +202,8 @@ const codeCommandNotFound = 59
 // Hello is what a server says about itself.
 type Hello struct {
 	SetName string `bson:"setName"`
+	// AwaitsSet means that a member doesn't know its replica set, for example while it starts.
+	AwaitsSet bool `bson:"isreplicaset"`
 	// Kind is isdbgrid for the router of a sharded cluster.
 	Kind        string `bson:"msg"`
 	WireVersion int    `bson:"maxWireVersion"`
@@ -235,7 +237,7 @@ func AskServer(ctx context.Context, client *mongo.Client) (answer Hello, err err
 // Only those support read concerns above "local".
 func IsReplicated(ctx context.Context, client *mongo.Client) (bool, error) {
 	answer, err := AskServer(ctx, client)
-	return answer.SetName != "" || answer.Kind == "isdbgrid", err
+	return answer.SetName != "" || answer.AwaitsSet || answer.Kind == "isdbgrid", err
 }
 
 // ClockOffset returns how far the server's clock is ahead of ours.

@@ -1,0 +1,74 @@
+package postgres
+
+import (
+	"context"
+	"crypto/rand"
+
+	"github.com/jackc/pgx/v5"
+
+	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/staleread"
+)
+
+// probe inserts a record and undoes that. It reports whether the key was free. A read can't see or lock a record that
+// is being created, but a second insert waits for it. read runs in the same transaction, and may be nil.
+//
+// The insert also shows that the answers are current. A standby refuses it. And with mustConfirm, the transaction
+// commits, which waits for the synchronous standbys. A deposed primary has none.
+func (s *Store) probe(ctx context.Context, key string, mustConfirm bool, read func(context.Context, *dial.Conn) error) (isAbsent bool, err error) {
+	conn, err := s.db.Acquire(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Release()
+
+	// The server's own timeout doesn't apply to the wait for standbys.
+	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
+	defer cancel()
+
+	if _, err := conn.Exec(ctx, conn.BeginSQL()+"; SAVEPOINT probe"); err != nil {
+		return false, err
+	}
+
+	tag, err := conn.Exec(ctx, s.insertProbe, key)
+	if err == nil && read != nil {
+		err = read(ctx, conn)
+	}
+
+	if err != nil {
+		_, _ = conn.Exec(ctx, "ROLLBACK") // otherwise Release closes the connection
+		return false, err
+	}
+
+	end := "ROLLBACK"
+	if mustConfirm {
+		end = "ROLLBACK TO probe; COMMIT"
+	}
+
+	_, err = conn.Exec(ctx, end)
+	return tag.RowsAffected() == 1, err
+}
+
+// readRows runs a query that locks nothing. Its rows are current, unless the caller accepts old ones.
+func (s *Store) readRows(ctx context.Context, visit func(pgx.Rows) error, query string, args ...any) error {
+	if staleread.IsAllowed(ctx) {
+		_, err := s.db.Rows(ctx, visit, query, args...)
+		return err
+	}
+
+	// With a random key, probes don't wait for each other.
+	_, err := s.probe(ctx, rand.Text(), true, func(ctx context.Context, conn *dial.Conn) error {
+		rows, _ := conn.Query(ctx, query, args...) // rows has the error
+		defer rows.Close()
+
+		for rows.Next() {
+			if err := visit(rows); err != nil {
+				return err
+			}
+		}
+
+		return rows.Err()
+	})
+
+	return err
+}
