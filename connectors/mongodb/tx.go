@@ -282,7 +282,7 @@ var errUnconfirmed = errors.New("the commit was not confirmed")
 
 // commit runs the transaction once. Documents go first, then the record, so that the record
 // is locked only briefly. repeated means that the document of a row exists, so the server
-// has ended the transaction. If it has to stay as it is, the row was removed from rows.
+// has ended the transaction. If a search has missed that document, the row was removed from rows.
 func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connectors.Swap) (repeated bool, err error) {
 	if err := w.session.StartTransaction(); err != nil {
 		return false, err
@@ -300,7 +300,11 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	within := mongo.NewSessionContext(ctx, w.session)
 	switch a, err := t.apply(within, *rows); {
 	case errors.Is(err, errExists):
-		*rows = slices.DeleteFunc(*rows, func(row int) bool { return slices.Contains(a.existed, row) })
+		// A deposed primary may have a document that it rolls back later. So the next try searches for it again.
+		if a.expectsExisting {
+			*rows = slices.DeleteFunc(*rows, func(row int) bool { return slices.Contains(a.existed, row) })
+		}
+
 		return true, nil
 	case errors.Is(err, errRefused):
 		return false, a.refused.AsError()

@@ -4,6 +4,7 @@ package sqlx_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -90,6 +91,36 @@ func TestMessagesThatAreDeliveredAgainAreWrittenOnce(t *testing.T) {
 
 			if err := first.writer.Begin().Add(batchOf(1, ids(0)), 0, 1); err == nil || !strings.Contains(err.Error(), "has no id") {
 				t.Errorf("a message without an id: %v", err)
+			}
+		})
+	}
+}
+
+// A deposed primary may know an id that its successor never got. The deletes stand in for the failover.
+func TestAMessageIsSkippedOnlyIfTheServerOfTheCommitKnowsIt(t *testing.T) {
+	t.Parallel()
+	for system, db := range inboxDatabases(t) {
+		t.Run(system, func(t *testing.T) {
+			t.Parallel()
+			r := startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Inbox: "uid/out"})
+			for _, batch := range []*message.Batch{delivered(1), delivered(1, 2)} {
+				if err := r.commit(t.Context(), delivered(1)); err != nil {
+					t.Fatal(err)
+				}
+
+				txn := r.writer.Begin()
+				if err := errors.Join(txn.Add(batch, 0, batch.Len()), r.commitTxn(t.Context(), txn)); !errors.As(err, new(*connectors.RowsError)) {
+					t.Fatalf("got %v, want a covered row", err)
+				}
+
+				txn.Drop(0)
+				db.exec("DELETE FROM t")
+				db.exec("DELETE FROM __mqb_inbox")
+				if err := r.commitTxn(t.Context(), txn); err == nil || !strings.Contains(err.Error(), "the inbox changed") {
+					t.Fatalf("%d messages: got %v, although the first one is lost", batch.Len(), err)
+				}
+
+				txn.Discard()
 			}
 		})
 	}

@@ -25,7 +25,7 @@ type Inbox interface {
 	InsertIDs(ctx context.Context, ids []string) (added int, err error)
 	// Rollback ends the transaction.
 	Rollback(ctx context.Context) error
-	// FindIDs returns those of the ids that were committed.
+	// FindIDs returns those of the ids that were committed. It uses the open transaction, if there is one.
 	FindIDs(ctx context.Context, ids []string) ([]string, error)
 	// DeleteIDs deletes at most limit ids that are older than age, outside of a transaction.
 	DeleteIDs(ctx context.Context, age time.Duration, limit int) (deleted int64, err error)
@@ -52,13 +52,19 @@ func (w *Writer) expireIDs(ctx context.Context) {
 	}
 }
 
-// UsesInbox reports whether the rows have ids, which Session.Commit has to pass to StoreIDs.
-func (t *Txn) UsesInbox() bool { return t.needsID && len(t.ids) > 0 }
+// UsesInbox reports whether the transaction has ids, so that Session.Commit has to call StoreIDs.
+func (t *Txn) UsesInbox() bool { return t.needsID && len(t.ids) > 0 || len(t.covered) > 0 }
+
+var errInboxChanged = errors.New("the inbox changed while its ids were compared")
 
 // StoreIDs adds the ids of all rows to the inbox, within the open transaction. If some were
 // written before, it rolls the transaction back and returns a *connectors.RowsError that
 // names their rows with connectors.ErrCovered.
 func (t *Txn) StoreIDs(ctx context.Context, inbox Inbox) error {
+	if err := t.confirmCovered(ctx, inbox); err != nil || len(t.ids) == 0 {
+		return err
+	}
+
 	ids := slices.Clone(t.ids)
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
@@ -91,10 +97,29 @@ func (t *Txn) StoreIDs(ctx context.Context, inbox Inbox) error {
 	}
 
 	if covered.Rows == nil {
-		return errors.New("the inbox changed while its ids were compared")
+		return errInboxChanged
 	}
 
+	t.covered = append(t.covered, known...)
 	return &covered
+}
+
+// confirmCovered looks for the covered ids again, within the transaction that moves the position past them. The
+// first answer may have come from a deposed primary, whose successor never got these messages.
+func (t *Txn) confirmCovered(ctx context.Context, inbox Inbox) error {
+	if len(t.covered) == 0 {
+		return nil
+	}
+
+	slices.Sort(t.covered)
+	t.covered = slices.Compact(t.covered)
+
+	known, err := inbox.FindIDs(ctx, t.covered)
+	if err == nil && len(known) < len(t.covered) {
+		return errInboxChanged
+	}
+
+	return err
 }
 
 // maxIDBytes is how long an id of the inbox can be. Indexes of some systems limit it.

@@ -25,6 +25,8 @@ type Txn struct {
 	// needsID means that the route uses the inbox. Then ids has the id of each row.
 	needsID bool
 	ids     []string
+	// covered has the ids whose rows were left out, since the inbox had them.
+	covered []string
 	// dropped are the dropped rows that are still in buf, in rising order. Removing each of
 	// thousands of rows at once would move all later rows every time.
 	dropped []int
@@ -281,7 +283,7 @@ func (t *Txn) Discard() {
 
 	budget := t.writer.claim.Budget
 	t.buf, t.ends, t.kinds = message.Recycle(budget, t.buf), message.Recycle(budget, t.ends), message.Recycle(budget, t.kinds)
-	t.ids, t.dropped, t.messages = nil, nil, nil
+	t.ids, t.covered, t.dropped, t.messages = nil, nil, nil, nil
 	t.writer.reuse(t)
 }
 
