@@ -39,10 +39,18 @@ const otherRoute = -1
 // writeScript gets the field, the token, the TTL, a letter for each key, and their values. It returns written,
 // fenceMissing, or 2 for another token.
 //
+// A replica may lack the token because it lags. So the script reports that only after a write that changes nothing,
+// which a replica refuses.
+//
 // Once a script has written, Redis no longer checks its maxmemory. So it begins with a write that is checked.
 const writeScript = `
 local token = redis.call('HGET', KEYS[1], ARGV[1])
-if token ~= ARGV[2] then return token and 2 or 1 end
+if not token then
+	local uid = redis.call('HGET', KEYS[1], 'uid')
+	if uid then redis.call('HSET', KEYS[1], 'uid', uid) else redis.call('DEL', KEYS[1]) end
+	return 1
+end
+if token ~= ARGV[2] then return 2 end
 redis.call('HSET', KEYS[1], ARGV[1], token)
 for k = 2, #KEYS do
 	if string.sub(ARGV[4], k - 1, k - 1) == 'd' then

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -167,5 +168,18 @@ func TestAnOwnerOutlivesAFlushAndPurgeRemovesItsFence(t *testing.T) {
 
 	if count, _ := keys.server.Must(t, "DBSIZE").AsInt64(); count != 1 {
 		t.Errorf("%d keys are left", count)
+	}
+}
+
+func TestAReplicaWithoutTheFenceDoesNotAdviseAReset(t *testing.T) {
+	t.Parallel()
+	keys, p := newKeySpace(t, harness.StartRedis(t)), runs.NewPartition(t)
+	writer := p.Writer(keys.sink("${payload:id}", ""))
+	keys.server.Must(t, "FLUSHALL")
+	keys.server.Must(t, "REPLICAOF", "127.0.0.1", strconv.Itoa(harness.FreePort(t)))
+
+	runs.WantRetry(t, writer.Write(t.Context(), runs.Batch(newValue), 0, 1))
+	if log := p.Log.String(); strings.Contains(log, "reset") {
+		t.Errorf("the log has %s", log)
 	}
 }
