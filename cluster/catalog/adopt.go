@@ -44,6 +44,7 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 		return nil, err
 	}
 
+	ctx = withDryRun(ctx, opts.DryRun)
 	if opts.Store != "" {
 		return c.moveStore(ctx, entry, def, opts)
 	}

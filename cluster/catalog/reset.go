@@ -136,7 +136,7 @@ func (c *Catalog) listRecords(ctx context.Context, store checkpoint.Store, uid s
 }
 
 func (c *Catalog) readRecords(ctx context.Context, store checkpoint.Store, uid string) ([]Checkpoint, error) {
-	entries, err := store.List(ctx, checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: uid}.Prefix())
+	entries, err := c.listEntries(ctx, store, uid)
 	if err != nil {
 		return nil, fmt.Errorf("list checkpoints in %s: %w", store.Identity(), err)
 	}

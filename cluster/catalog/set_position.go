@@ -32,6 +32,7 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 	}
 
 	// Each Swap checks the record that it replaces. Nothing checks those of a dry run, and an operator decides by them.
+	ctx = withDryRun(ctx, dryRun)
 	reading := ctx
 	if !dryRun {
 		reading = staleread.Allow(ctx)

@@ -99,7 +99,7 @@ func (c *Catalog) ResetToTime(ctx context.Context, name, value string, dryRun bo
 	}
 
 	err = c.withStore(ctx, def.Spec, func(store checkpoint.Store) error {
-		if before, err = c.listRecords(ctx, store, entry.Route.UID); err != nil || dryRun {
+		if before, err = c.listRecords(withDryRun(ctx, dryRun), store, entry.Route.UID); err != nil || dryRun {
 			return err
 		}
 

@@ -1,0 +1,29 @@
+package catalog
+
+import (
+	"context"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/staleread"
+)
+
+type dryRunKey struct{}
+
+// withDryRun tells listEntries whether its caller will change nothing.
+func withDryRun(ctx context.Context, isDryRun bool) context.Context {
+	return context.WithValue(ctx, dryRunKey{}, isDryRun)
+}
+
+// listEntries returns the records of a route. An operator decides by those of a dry run, so they must be current, too.
+// A read-only server can't prove that. But it would refuse the change itself, so a dry run accepts its records.
+func (c *Catalog) listEntries(ctx context.Context, store checkpoint.Store, uid string) ([]checkpoint.Entry, error) {
+	prefix := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: uid}.Prefix()
+
+	entries, err := store.List(ctx, prefix)
+	if err != nil && ctx.Value(dryRunKey{}) == true && c.cfg.Registry.Diagnose(err).Kind == cause.ReadOnly {
+		return store.List(staleread.Allow(ctx), prefix)
+	}
+
+	return entries, err
+}
