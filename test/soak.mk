@@ -177,9 +177,9 @@ soak-upgrade:
 soak-partitions:
 	$(SOAK_TEST) -v -run TestManyKafkaPartitions ./test/system/e2e
 
-# Nodes join, drain and die while a Kafka broker without its controller answers as the leader.
+# Nodes join, drain and die while a Kafka broker without its controller, or a MongoDB primary without its majority, still answers.
 soak-deposed:
-	$(SOAK_TEST) -v -run TestHandOffsBesideADeposedKafkaLeader ./test/system/e2e
+	$(SOAK_TEST) -v -run TestHandOffsBesideADeposed ./test/system/e2e
 
 # 100 Kafka topics go through S3, and through a mirror with kills and freezes. Their consumer groups then move.
 soak-mirror:
