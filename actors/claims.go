@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/recordmove"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -22,7 +24,7 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 	}
 
 	claim.RecordOf = func(ctx context.Context, partition string) (checkpoint.Record, error) {
-		return a.loadRecordOf(ctx, rt.store, partition)
+		return a.loadRecordOf(ctx, rt, partition)
 	}
 	options := claimOptions{identify: func(ctx context.Context, recorded string) (string, error) {
 		identity, err := rt.source.Identify(ctx, claim.Partition, recorded)
@@ -56,8 +58,7 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 }
 
 // moveRouteRecord moves the route's record when a transactional output becomes one of several, or the
-// only one. A single output keeps the record itself, and several share one in the route's store. The
-// claimed mark says which copy counts, so it changes last.
+// only one.
 func (a *attempt) moveRouteRecord(ctx context.Context, rt *runtime, claim connectors.Claim) error {
 	if len(rt.stores) < 2 {
 		return nil
@@ -68,25 +69,17 @@ func (a *attempt) moveRouteRecord(ctx context.Context, rt *runtime, claim connec
 		return err
 	}
 
-	at := slices.IndexFunc(rt.stores, func(store checkpoint.Store) bool { return store.Identity() == mark.Store })
-	if at < 0 {
+	from := recordmove.Holder(mark, rt.stores)
+	if from == nil {
 		return nil // the claim refuses it
 	}
 
-	if err := a.claimRecord(ctx, rt.stores[at], &claim, claimOptions{}); err != nil {
-		return err
-	}
-
-	copied, err := checkpoint.Claim(ctx, rt.store, a.newClaimRequest(&claim))
+	moved, err := recordmove.Move(ctx, from, rt.store, *mark, a.newClaimRequest(&claim))
 	if err != nil {
 		return err
 	}
 
-	if copied.Record, err = checkpoint.Commit(ctx, rt.store, claim.Key, copied.Record, claim.Record); err != nil {
-		return err
-	}
-
-	return a.writeMark(ctx, rt.store, claim.Leg, copied.Record)
+	return a.writeMark(ctx, rt.store, claim.Leg, checkpoint.Record{Epoch: moved.Epoch, Version: moved.Version})
 }
 
 // setInbox sets Claim.Inbox. Partitions share it, since a message may be delivered again
@@ -139,8 +132,19 @@ func loadCommitted(ctx context.Context, store checkpoint.Store, key string) (che
 	return record, err
 }
 
-// loadRecordOf implements connectors.Claim.RecordOf.
-func (a *attempt) loadRecordOf(ctx context.Context, store checkpoint.Store, partition string) (checkpoint.Record, error) {
+// loadRecordOf implements connectors.Claim.RecordOf. If the route has changed since the last run of that
+// partition, its record may be in another store.
+func (a *attempt) loadRecordOf(ctx context.Context, rt *runtime, partition string) (checkpoint.Record, error) {
+	store := rt.store
+	if len(rt.stores) > 1 && a.route.Generation > 1 {
+		mark, err := a.node.cfg.Owners.Claimed(ctx, a.route.UID, partition, connectors.LegOut)
+		if err != nil {
+			return checkpoint.Record{}, err
+		}
+
+		store = cmp.Or(recordmove.Holder(mark, rt.stores), store)
+	}
+
 	record, err := loadCommitted(ctx, store, a.recordKeyOf(partition, connectors.LegOut))
 	switch {
 	case errors.Is(err, checkpoint.ErrNotFound):

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/checkpoint/coordinator"
+	"github.com/mqbridge/mqb/internal/recordmove"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -51,6 +53,10 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 
 	var out []Adoption
 	err = c.withAllStores(ctx, def.Spec, func(stores []checkpoint.Store) error {
+		if !def.isComposed() && def.sink.Repeat == route.RepeatByTransaction {
+			stores = append(stores, coordinator.New(c.cfg.Coordinator, c.cfg.Keys)) // for records that no run has moved yet
+		}
+
 		claims, err := c.listAllClaims(ctx, stores, entry)
 		if err != nil {
 			return err
@@ -110,11 +116,11 @@ func (c *Catalog) listAllClaims(ctx context.Context, stores []checkpoint.Store, 
 		}
 
 		all = append(all, slices.DeleteFunc(claims, func(cl claim) bool {
-			if cl.Leg == route.LegOut {
-				return i > 0
+			if holder := recordmove.Holder(cl.mark, stores); holder != nil {
+				return holder.Identity() != store.Identity()
 			}
 
-			return cl.mark != nil && cl.mark.Store != store.Identity() && hasStore(stores, cl.mark.Store)
+			return cl.Leg == route.LegOut && i > 0
 		})...)
 	}
 
@@ -320,6 +326,12 @@ func (c *Catalog) moveRecords(ctx context.Context, entry Entry, def, spec defini
 	if err != nil {
 		return nil, err
 	}
+
+	// A record that is still in an output stays there. from has none, or an old copy.
+	claims = slices.DeleteFunc(claims, func(cl claim) bool {
+		isElsewhere := cl.mark != nil && cl.mark.Store != from.Identity() && cl.mark.Store != to.Identity()
+		return isElsewhere && cl.Leg == route.LegOut && (!cl.exists || cl.Record.Epoch < cl.mark.Epoch)
+	})
 
 	uid, err := c.clusterUID(ctx)
 	if err != nil {

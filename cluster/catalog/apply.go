@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -405,6 +404,12 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, true, nil
 	}
 
+	if err == nil {
+		if res.Weaker, err = c.moveRetired(ctx, entry, old, def); err != nil {
+			return res, false, err
+		}
+	}
+
 	ok, err = c.putRoute(ctx, entry, next, opts)
 	return res, ok, err
 }
@@ -519,44 +524,4 @@ func (c *Catalog) namedGenerations(ctx context.Context, entry Entry, old definit
 
 		return errors.Join(err, c.checkRecordsMoved(ctx, entry, store))
 	})) == nil
-}
-
-// findRetired returns a function that tells whether a partition with a record has retired, or is about to.
-func (c *Catalog) findRetired(ctx context.Context, entry Entry) (isRetired func(partition string) bool, _ error) {
-	kvs, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Partitions(entry.Name))
-	retired, _, retiredErr := c.cfg.Coordinator.Get(ctx, c.cfg.Keys.Retired(entry.Route.UID))
-
-	isGone := make(map[string]bool, len(kvs))
-	for _, kv := range kvs {
-		partition, _ := lease.Decode[lease.Partition](kv.Value)
-		_, id, _ := c.cfg.Keys.SplitPartition(kv.Key)
-		isGone[id] = partition.Asleep != nil && partition.Asleep.Stamp == idle.Gone
-	}
-
-	return func(partition string) bool {
-		gone, exists := isGone[partition]
-		return gone || !exists && retired != nil
-	}, errors.Join(err, retiredErr)
-}
-
-// checkRecordsMoved refuses while the record of a partition is still in the store of an earlier version
-// of the route. Its next run moves it.
-func (c *Catalog) checkRecordsMoved(ctx context.Context, entry Entry, store checkpoint.Store) error {
-	isRetired, err := c.findRetired(ctx, entry)
-	if err != nil {
-		return err
-	}
-
-	marks, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.ClaimedBy(entry.Route.UID))
-	for _, kv := range marks {
-		cp, _ := c.parseMark(entry.Route.UID, kv.Key)
-		mark, decodeErr := lease.Decode[lease.Claimed](kv.Value)
-		isCurrent := mark.Series == "" || mark.Series == entry.Route.Series
-		if decodeErr == nil && cp.Leg == route.LegOut && isCurrent && mark.Store != store.Identity() && !isRetired(cp.Partition) {
-			return &Refusal{Route: entry.Name, Reason: fmt.Sprintf("the position of partition %s is still in %s", cp.Partition, mark.Store),
-				Hint: "let the route run first, which moves it to " + store.Identity()}
-		}
-	}
-
-	return err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -22,6 +23,14 @@ func (c *Catalog) fenceRuns(ctx context.Context, entry Entry, spec *route.Spec) 
 		return err
 	}
 
+	// An old copy must keep its epoch, or a move would take it for the current one.
+	markedStores := make(map[string]string, len(marks))
+	for _, kv := range marks {
+		cp, _ := c.parseMark(entry.Route.UID, kv.Key)
+		mark, _ := lease.Decode[lease.Claimed](kv.Value)
+		markedStores[cp.Key] = mark.Store
+	}
+
 	return c.withAllStores(ctx, spec, func(stores []checkpoint.Store) error {
 		var claims []claim
 		for _, store := range stores {
@@ -35,7 +44,9 @@ func (c *Catalog) fenceRuns(ctx context.Context, entry Entry, spec *route.Spec) 
 			}
 
 			for _, cp := range records {
-				if rec := cp.Record; cp.Err == nil && rec.ClusterUID == uid && !rec.Tombstone && rec.MovedTo == "" {
+				marked := markedStores[cp.Key]
+				isOldCopy := cp.Leg == route.LegOut && marked != store.Identity() && (marked == coordinatorStore || hasStore(stores, marked))
+				if rec := cp.Record; cp.Err == nil && !isOldCopy && rec.ClusterUID == uid && !rec.Tombstone && rec.MovedTo == "" {
 					claims = append(claims, claim{Checkpoint: cp, store: store})
 				}
 			}

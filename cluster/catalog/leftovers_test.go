@@ -114,6 +114,8 @@ func TestPurgeFencesTheRunsBeforeItRemovesAnything(t *testing.T) {
 	f.applyFile(t, routeSpec("slotted: {}", "slotted: {where: out}"), ApplyOptions{})
 	stored := f.readRoute(t, "r")
 	held := f.createClaim(t, stored, "p", 1)
+	putKey(t, f.c, f.keys.Claimed(stored.UID, "p", "out"), string(lease.Encode(lease.Claimed{Store: "elsewhere", Epoch: 1, Version: held.Version})))
+	f.createClaim(t, stored, "moved", 1) // its mark names the coordinator, so the output has an old copy
 	commit = func() error {
 		_, err := checkpoint.Commit(t.Context(), f.store, f.recordKey(stored.UID, "p"), held, held)
 		return err
@@ -126,5 +128,9 @@ func TestPurgeFencesTheRunsBeforeItRemovesAnything(t *testing.T) {
 
 	if record := f.readRecord(t, stored.UID, "p"); record.Position.Compare(held.Position) != 0 || record.Epoch != 2 {
 		t.Errorf("a purge that has failed leaves %+v", record)
+	}
+
+	if record := f.readRecord(t, stored.UID, "moved"); record.Epoch != 1 {
+		t.Errorf("an old copy now looks like the current record: %+v", record)
 	}
 }

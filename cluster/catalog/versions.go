@@ -191,7 +191,7 @@ func (c *Catalog) describeChange(res *Result, entry *Entry, def definition) {
 	}
 
 	if old, err := c.decodeStored(*entry, entry.Route.Spec); err == nil {
-		res.Diff, res.Weaker = route.Diff(old.Spec, def.Spec), weakerGuarantees(old.inferred, def.inferred)
+		res.Diff, res.Weaker = route.Diff(old.Spec, def.Spec), append(weakerGuarantees(old.inferred, def.inferred), res.Weaker...)
 	}
 }
 

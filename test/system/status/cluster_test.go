@@ -26,6 +26,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/connectors/sqlx"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
@@ -244,7 +245,7 @@ func (w *world) measure(during func()) (byKind map[string]int, total int) {
 
 func (w *world) registry() *connectors.Registry {
 	newConfig := func() any { return new(struct{}) }
-	return connectors.NewRegistry([]connectors.Type{file.Type(), {
+	return connectors.NewRegistry([]connectors.Type{file.Type(), sqlx.Type(), {
 		EndpointType: route.EndpointType{Name: "listener", NewConfig: newConfig, Source: func(any) route.SourceCapabilities {
 			return route.SourceCapabilities{Resume: route.ResumeAtPosition, Locality: route.EveryNode}
 		}},
