@@ -38,6 +38,10 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 		return err
 	}
 
+	if err := a.refreshLate(ctx, claim); err != nil {
+		return err
+	}
+
 	a.view.stats.Stored(claim.Record)
 	a.view.setLegs(rt)
 	if rt.output != nil {
@@ -54,6 +58,28 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 	legs[0].claim.Leg = soleAlias(claim.Record.Legs)
 	a.setInbox(rt, legs[0])
 	claim.InboxTTL = legs[0].claim.InboxTTL
+	return nil
+}
+
+// refreshLate asks the coordinator whether a partition without a position is late. The node's copy of the
+// partition may be old, and a run that starts at the end of its input skips records for good.
+func (a *attempt) refreshLate(ctx context.Context, claim *connectors.Claim) error {
+	if claim.Late || claim.Rewound || !claim.Record.Position.IsZero() {
+		return nil
+	}
+
+	cfg := &a.node.cfg
+	kv, _, err := cfg.Coordinator.Get(ctx, cfg.Keys.Partition(a.route.Name, a.want.Partition.ID))
+	if err == nil && kv != nil {
+		var stored lease.Partition
+		stored, err = lease.Decode[lease.Partition](kv.Value)
+		claim.Late = stored.Late
+	}
+
+	if err != nil {
+		return fmt.Errorf("read where the partition starts: %w", err)
+	}
+
 	return nil
 }
 

@@ -64,8 +64,8 @@ type Claim struct {
 	Inbox string
 	// InboxTTL is how long the output keeps an id at least. 0 means forever.
 	InboxTTL time.Duration
-	// Late means that the partition was found after the route had started. Its first run
-	// begins at the earliest position, whatever the input's configuration says.
+	// Late means that the partition was found after the route had started, or has lost its position.
+	// Without a position, its run begins at the earliest one, whatever the input's configuration says.
 	Late bool
 	// Rewound means that the partition was reset. It is like Late, but also overrides the offset
 	// of a consumer group.

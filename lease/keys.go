@@ -256,8 +256,8 @@ type Partition struct {
 	// PartSource and PartNumber are used in the names of output parts.
 	PartSource string `json:"part_source,omitempty"`
 	PartNumber int    `json:"part_number,omitempty"`
-	// Late means that the partition was found after the first ones of the route. It is
-	// read from its beginning.
+	// Late means that the partition was found after the first ones of the route, or has lost its
+	// position. It is read from its beginning.
 	Late bool `json:"late,omitempty"`
 	// Generation is the generation of the route whose source listed the partition. If
 	// the source of a later generation does not list it, it no longer belongs to the

@@ -67,9 +67,10 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 			return err
 		}
 
+		source := c.cfg.Registry.DeclaredInput(def.Spec).Source
 		var found []claim
 		for _, cl := range claims {
-			adoption, err := cl.planAdoption(entry, uid, cl.store.Identity())
+			adoption, err := cl.planAdoption(entry, source, uid, cl.store.Identity())
 			if err != nil {
 				return err
 			}
@@ -173,7 +174,7 @@ func (c *Catalog) listClaims(ctx context.Context, store checkpoint.Store, entry 
 
 // planAdoption says why runs cannot resume from the record and how to fix it. It
 // returns nil if they can.
-func (cl claim) planAdoption(entry Entry, uid, store string) (*Adoption, error) {
+func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, store string) (*Adoption, error) {
 	refuse := func(reason, hint string) (*Adoption, error) {
 		return nil, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("partition %s: %s", cl.Partition, reason), Hint: hint}
 	}
@@ -209,10 +210,11 @@ func (cl claim) planAdoption(entry Entry, uid, store string) (*Adoption, error) 
 	}
 
 	if mark := cl.mark; mark != nil {
-		ifMissing, ifOlder := "starts at the beginning", "resumes from the older record: later records are written again"
+		resumes := "resumes from the older record: later records are written again"
 		if cl.Leg != route.LegOut {
-			ifMissing = "resumes where the route is: earlier records are not written again"
-			ifOlder = ifMissing
+			resumes = "resumes where the route is: earlier records are not written again"
+		} else if cl.hasLostPosition() {
+			resumes = describeLateStart(entry, source, cl.Partition)
 		}
 
 		switch {
@@ -225,10 +227,10 @@ func (cl claim) planAdoption(entry Entry, uid, store string) (*Adoption, error) 
 			then = append(then, "forgets the record in "+mark.Store)
 		case !cl.exists:
 			why = append(why, fmt.Sprintf("the record is missing, but version %d of epoch %d was claimed", mark.Version, mark.Epoch))
-			then = append(then, ifMissing)
+			then = append(then, resumes)
 		case rec.Version < mark.Version || rec.Epoch < mark.Epoch:
 			why = append(why, fmt.Sprintf("the record went back to version %d of epoch %d from version %d of epoch %d", rec.Version, rec.Epoch, mark.Version, mark.Epoch))
-			then = append(then, ifOlder)
+			then = append(then, resumes)
 		}
 	}
 
@@ -240,9 +242,58 @@ func (cl claim) planAdoption(entry Entry, uid, store string) (*Adoption, error) 
 		Finding: strings.Join(why, "; "), Action: strings.Join(then, "; ")}, nil
 }
 
+// hasLostPosition reports whether the record of a partition is missing, or went back to before its first position.
+func (cl claim) hasLostPosition() bool {
+	return cl.Leg == route.LegOut && cl.mark != nil && cl.Record.Position.IsZero() &&
+		(!cl.exists || cl.Record.Version < cl.mark.Version || cl.Record.Epoch < cl.mark.Epoch)
+}
+
+// describeLateStart says where a partition starts after markLate.
+func describeLateStart(entry Entry, source route.SourceCapabilities, partition string) string {
+	const readsAll = " (mqbctl checkpoint reset reads all)"
+	switch since := entry.Route.SinceOf(partition); {
+	case !since.IsZero():
+		return "starts at " + FormatTime(since) + ", the start time of the route" + readsAll
+	case source.StartsAtGroup && !entry.Route.IsRewound(partition):
+		return "starts at its group's offset if it has one, and otherwise at the beginning" + readsAll
+	case source.Start != "":
+		return "starts like a new route, and may skip records: " + source.Start
+	}
+
+	return "starts at the beginning"
+}
+
+// markLate keeps a partition without a position from starting at the end of its input, which would skip
+// what has arrived since its first start. A retired partition has no key, and is late when it returns.
+func (c *Catalog) markLate(ctx context.Context, name, partition string) error {
+	key := c.cfg.Keys.Partition(name, partition)
+	for range maxTries {
+		stored, revision, err := c.readPartition(ctx, name, partition)
+		if errors.Is(err, ErrNotFound) {
+			return nil
+		} else if err != nil || stored.Late {
+			return err
+		}
+
+		stored.Late = true
+		if err := c.writeIf(ctx, key, revision, lease.Put(key, lease.Encode(stored))); !errors.Is(err, ErrContended) {
+			return err
+		}
+	}
+
+	return fmt.Errorf("route %s partition %s: %w", name, partition, ErrContended)
+}
+
 // adoptRecord writes the record with an unused epoch, then its claimed mark. After a
 // crash in between, Adopt changes the record again.
 func (c *Catalog) adoptRecord(ctx context.Context, store checkpoint.Store, entry Entry, uid string, cl claim) error {
+	// This comes first, since a run may claim the record as soon as it is written.
+	if cl.hasLostPosition() {
+		if err := c.markLate(ctx, entry.Name, cl.Partition); err != nil {
+			return err
+		}
+	}
+
 	var floor uint64
 	if cl.mark != nil {
 		floor = cl.mark.Epoch

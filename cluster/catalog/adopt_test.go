@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/file"
@@ -231,6 +232,31 @@ func TestAdoptMakesRunsGoOnWhereAPersonDecidedSo(t *testing.T) {
 				t.Errorf("a second time: %+v %v", again, err)
 			}
 		})
+	}
+}
+
+func TestAdoptSaysWhereAPartitionWithoutAPositionStarts(t *testing.T) {
+	t.Parallel()
+	mark := &lease.Claimed{Store: "database", Epoch: 2, Version: 9}
+	for name, test := range map[string]struct {
+		stored lease.Route
+		source route.SourceCapabilities
+		want   string
+	}{
+		"at the end":        {source: route.SourceCapabilities{StartsAtEnd: true}, want: "starts at the beginning"},
+		"group":             {source: route.SourceCapabilities{StartsAtGroup: true}, want: "starts at its group's offset"},
+		"group after reset": {lease.Route{Rewound: true}, route.SourceCapabilities{StartsAtGroup: true}, "starts at the beginning"},
+		"start time":        {lease.Route{Since: time.Unix(1e9, 0)}, route.SourceCapabilities{StartsAtGroup: true}, "starts at 2001-09-0"},
+		"own start":         {source: route.SourceCapabilities{Start: "with changes only"}, want: "starts like a new route, and may skip records: with changes only"},
+	} {
+		// The record is missing, or as the first claim has left it.
+		for _, exists := range []bool{false, true} {
+			lost := claim{exists: exists, mark: mark, Checkpoint: Checkpoint{Partition: "p", Leg: route.LegOut}}
+			got, err := lost.planAdoption(Entry{Route: test.stored}, test.source, "", mark.Store)
+			if err != nil || !strings.HasPrefix(got.Action, test.want) {
+				t.Errorf("%s, exists is %v: %+v, %v", name, exists, got, err)
+			}
+		}
 	}
 }
 

@@ -56,6 +56,8 @@ type world struct {
 	writeTime  atomic.Int64                // how long a write takes
 	slowTotals atomic.Bool                 // the coordinator doesn't answer writes of totals
 
+	hasOldPartitions atomic.Bool // the nodes learn of no change of a partition
+
 	mu    sync.Mutex
 	bytes map[string]int // written to the coordinator, by the kind of key
 	lines map[string]int // how often the database has got each payload; nil if they aren't counted
