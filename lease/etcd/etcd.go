@@ -4,11 +4,9 @@
 //
 //   - Reads and transactions are linearizable. Each transaction is sent once. After
 //     ErrUnavailable it may or may not have been applied, and the caller must check.
-//   - The leader answers a keepalive only after it has confirmed its leadership. A
-//     follower forwards keepalives to the node that it believes to be the leader, which
-//     does not confirm again. If a cluster of five or more is split, a node on the
-//     minority's side may therefore get one more success within an election timeout.
-//     The fence in the stores covers this, as it covers every pause (invariant 1).
+//   - A leader doesn't confirm its leadership for each keepalive. If it is cut off, it
+//     may renew a lease until it steps down, although it has a successor. The fence in
+//     the stores covers this, as it covers every pause (invariant 1).
 //   - A lease lives a whole number of seconds, rounded up, and at least one and a half
 //     election timeouts of the server (2 s with etcd's defaults). A new leader restarts
 //     the time of every lease.
@@ -54,6 +52,7 @@ type Coordinator struct {
 	members   []*member // in the order of options.Endpoints
 	preferred atomic.Pointer[member]
 	txnSlots  chan struct{} // see maxOpenTxns
+	seen      atomic.Int64  // the highest revision that a caller has got
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -158,7 +157,7 @@ func (c *Coordinator) Get(ctx context.Context, key string) (*lease.KV, int64, er
 		return nil, 0, err
 	}
 
-	response, err := race(ctx, c, read(c.fullKey(key)))
+	response, err := race(ctx, c, c.readCurrent(c.fullKey(key)))
 	if err != nil {
 		return nil, 0, c.callError("get", err)
 	}
@@ -176,7 +175,7 @@ func (c *Coordinator) List(ctx context.Context, prefix string) ([]lease.KV, int6
 		return nil, 0, err
 	}
 
-	response, err := sendInTurn(ctx, c, read(c.fullKey(prefix), clientv3.WithPrefix()))
+	response, err := sendInTurn(ctx, c, c.readCurrent(c.fullKey(prefix), clientv3.WithPrefix()))
 	if err != nil {
 		return nil, 0, c.callError("list", err)
 	}
@@ -212,6 +211,7 @@ func (c *Coordinator) Txn(ctx context.Context, compares []lease.Compare, ops []l
 		return lease.Result{}, c.callError("txn", err)
 	}
 
+	c.noteRevision(response.Header.Revision)
 	return lease.Result{Succeeded: response.Succeeded, Revision: response.Header.Revision}, nil
 }
 
@@ -269,9 +269,7 @@ func (c *Coordinator) KeepAlive(ctx context.Context, id lease.LeaseID) (time.Dur
 		return 0, err
 	}
 
-	response, err := race(ctx, c, func(ctx context.Context, m *member) (*clientv3.LeaseKeepAliveResponse, error) {
-		return m.client.KeepAliveOnce(ctx, clientv3.LeaseID(id))
-	})
+	response, err := race(ctx, c, renew(clientv3.LeaseID(id)))
 	if err != nil {
 		return 0, c.callError("keepalive", err)
 	}
