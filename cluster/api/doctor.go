@@ -115,7 +115,7 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 
 // runChecks checks the cluster. Without the coordinator, it has only the quorum and what the nodes themselves know.
 func (s *Server) runChecks(ctx context.Context) []Check {
-	var members, nodes, storage, stores, ownState, routes []Check
+	var members, states, nodes, storage, stores, ownState, routes []Check
 	var wg sync.WaitGroup
 	ownVitals := sync.OnceValue(func() map[string]Vitals { return s.measureSelf(ctx) })
 	wg.Go(func() { ownVitals() })
@@ -132,13 +132,14 @@ func (s *Server) runChecks(ctx context.Context) []Check {
 	}
 
 	wg.Go(func() { nodes = s.checkNodes(ctx, ownVitals) })
+	wg.Go(func() { states = s.checkRaftState(ctx) })
 	wg.Go(func() { storage = s.checkEtcd(ctx) })
 	wg.Go(func() { stores = s.checkStores(ctx) })
 	wg.Go(func() { ownState = s.checkOwnState(ctx) })
 	wg.Go(func() { routes = s.checkRoutes(ctx) })
 	wg.Wait()
 
-	return slices.Concat(members, nodes, storage, stores, ownState, routes)
+	return slices.Concat(members, states, nodes, storage, stores, ownState, routes)
 }
 
 func (s *Server) checkWithoutCoordinator(ctx context.Context, err error) []Check {
@@ -208,7 +209,7 @@ const (
 )
 
 var checkOrder = []string{
-	checkQuorum, checkCoordinator, checkOutage, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
+	checkQuorum, checkState, checkCoordinator, checkOutage, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
 	checkLease, checkClock, checkVersions, checkDisk, checkPanics, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
 	checkTinyWrites, checkTables, checkDefaults, checkNames, checkScale,
 }

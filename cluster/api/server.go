@@ -91,6 +91,8 @@ type Config struct {
 	Vitals func(ctx context.Context) Vitals
 	// Members lists the members of the embedded raft; nil without one.
 	Members func(ctx context.Context) []Member
+	// Digests returns a digest of the state of each member of the embedded raft, or "" if it is unknown; nil without one.
+	Digests func(ctx context.Context) (map[string]string, error)
 	// Etcd is the coordinator if that is etcd, else nil.
 	Etcd Etcd
 	// Backup writes the state of the embedded raft; nil without one.

@@ -32,8 +32,9 @@ type coordinator struct {
 	// voters returns the members of the embedded raft, and whether they vote; nil without
 	// it.
 	voters func(context.Context) map[string]bool
-	// members and backup are nil without the embedded raft.
+	// members, digests and backup are nil without the embedded raft.
 	members func(context.Context) []api.Member
+	digests func(context.Context) (map[string]string, error)
 	backup  func(context.Context, io.Writer) error
 	// remove removes a member from the embedded raft; nil without it.
 	remove func(ctx context.Context, node string) error
@@ -97,8 +98,9 @@ func openCoordinator(ctx context.Context, c *Config, a *nodeAccess, l net.Listen
 		members: func(ctx context.Context) []api.Member {
 			return lists.Map(engine.Members(ctx), func(m raft.Member) api.Member { return api.Member(m) })
 		},
-		backup: engine.Backup,
-		remove: engine.Remove,
+		digests: engine.Digests,
+		backup:  engine.Backup,
+		remove:  engine.Remove,
 	}, nil
 }
 

@@ -297,6 +297,7 @@ func (n *Node) createServers() error {
 		Ready: ready, LacksCoordinator: n.member.LacksCoordinator, Leave: n.member.Leave, Events: n.member.Events(), Metrics: monitor.Handler(),
 		Instance: n.member.Status().Instance, Etcd: storage, Pulses: n.member.Pulses(), Local: n.member,
 		Voters: n.coordinator.voters, RemoveMember: n.coordinator.remove, Members: n.coordinator.members, Backup: n.coordinator.backup,
+		Digests: n.coordinator.digests,
 		Vitals: api.Measure{
 			Node: c.Name, Version: cluster.Version, DataDir: c.DataDir, Coordinator: n.coordinator, Keys: n.keys, Panics: n.runner.panics,
 			Ready: ready, Lease: n.member.Margins, Runs: n.runner.runs, InCoordinator: n.member.InCoordinator, RoutesFile: n.routesFileNow, Writes: &n.writes,

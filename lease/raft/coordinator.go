@@ -310,9 +310,9 @@ func (e *Engine) handleRequest(ctx context.Context, verb verb, body []byte) repl
 			return reply{status: statusNotLeader}
 		}
 
-		// A leader applies each write before it acknowledges it.
-		applied, _ := e.fsm.lastApplied()
-		return reply{body: binary.BigEndian.AppendUint64(nil, applied)}
+		return reply{body: binary.BigEndian.AppendUint64(nil, e.lastCommand())}
+	case verbDigest:
+		return e.answerDigest(ctx, string(body))
 	case verbTerm:
 		if string(body) != e.options.Node || !e.admitted.Load() {
 			return refusedReply(errors.New("the request is for another member"))
@@ -324,6 +324,25 @@ func (e *Engine) handleRequest(ctx context.Context, verb verb, body []byte) repl
 	default:
 		return e.handleMembership(ctx, verb, body)
 	}
+}
+
+// lastCommand returns the index of the last committed command. The leader's own copy may lack it, although
+// a follower has already shown it to a reader.
+func (e *Engine) lastCommand() uint64 {
+	applied, _ := e.fsm.lastApplied()
+	for index := e.raft.Load().CommitIndex(); index > applied; index-- {
+		var entry hraft.Log
+		if err := e.logs.GetLog(index, &entry); err != nil {
+			break // a snapshot has replaced it, so it is applied
+		}
+
+		if entry.Type == hraft.LogCommand {
+			return index
+		}
+	}
+
+	applied, _ = e.fsm.lastApplied()
+	return applied
 }
 
 // propose appends a command to the log and waits until this member has applied it.

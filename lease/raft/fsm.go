@@ -27,6 +27,8 @@ type fsm struct {
 	onGranted func(kv.Outcome)
 	onRevoked func(lease.LeaseID)
 
+	marked markedStates
+
 	// unsavedBytes counts the bytes that were applied since the last snapshot.
 	unsavedBytes atomic.Int64
 
@@ -59,6 +61,8 @@ func (f *fsm) Apply(log *hraft.Log) any {
 		case kv.KindRevoke:
 			f.onRevoked(command.Lease)
 		}
+
+		f.marked.noteCommand(log.Index, &command, f.store)
 	}
 
 	f.unsavedBytes.Add(int64(len(log.Data)))

@@ -117,6 +117,7 @@ type Engine struct {
 	stream    *streamLayer
 	transport *transport
 	disk      *disk
+	logs      hraft.LogStore             // disk, with a cache
 	raft      atomic.Pointer[hraft.Raft] // nil until Open has started it
 	peers     peers
 	conns     connSet
@@ -231,6 +232,7 @@ func (e *Engine) startMember() error {
 		return err
 	}
 
+	e.logs = logs
 	snaps, err := hraft.NewFileSnapshotStoreWithLogger(e.options.DataDir, 2, logger)
 	if err != nil {
 		return err

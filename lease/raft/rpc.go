@@ -44,6 +44,7 @@ const (
 	verbMoved                     // body: candidate; forwarded to the leader
 	verbRemove                    // body: name; to the leader
 	verbEarlyVote                 // body: earlyVote
+	verbDigest                    // body: the key of a marker → the digest of the store there
 )
 
 type status uint8
