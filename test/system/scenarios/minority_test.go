@@ -4,6 +4,8 @@ package scenarios
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -66,24 +68,25 @@ func TestFrozenRaftFollowerCostsOtherNodesNoEpoch(t *testing.T) {
 	})
 }
 
-// The election may take longer than the gates stay open. A leader that wakes sometimes revokes leases by its old
-// timers (revokeExpiredLeases in etcd's server.go), and a lost lease always ends its runs.
+// The election may take longer than the gates stay open. A leader that wakes finds all leases expired by its old
+// timers. If its raft ticks first, etcd skips the check that it still leads (ensureLeadership in server.go), and
+// revokes them through its successor. A lost lease always ends its runs. No other end of a lease is excused.
 //
 //tier:soak
 func TestFrozenEtcdLeaderCostsNoEpochUnlessItRevokesTheLease(t *testing.T) {
 	t.Parallel()
 	etcd := harness.Etcd(t, 3, "--heartbeat-interval=100", "--election-timeout=1000")
 	cluster := newPinnedCluster(t, etcd.URL())
-	cluster.endedAtThaw = map[string]int{}
+
+	var leader *harness.EtcdMember
+	var expiredBefore int
+	cluster.revokedAtThaw = func() int { return expiredLeases(t, leader) - expiredBefore }
 
 	cluster.freezeInTurn(func(int) (string, func()) {
-		leader := etcd.Leader(t)
+		leader = etcd.Leader(t)
+		expiredBefore = expiredLeases(t, leader)
 		leader.Process().Freeze()
 		cluster.awaitExpiry("")
-		for _, name := range pinnedNodes {
-			cluster.endedAtThaw[name] = cluster.endedLeases(name)
-		}
-
 		return "", func() {
 			leader.Process().Thaw()
 			leader.AwaitHealthy(t)
@@ -153,24 +156,67 @@ var pinnedNodes = []string{"n1", "n2", "n3"}
 type pinnedCluster struct {
 	*fleet.Fleet
 	t *testing.T
-	// endedAtThaw has each node's endedLeases before a thaw. If it is set, a lease that ends later may cost an epoch.
-	endedAtThaw map[string]int
+	// revokedAtThaw returns how many leases the frozen member has revoked since its freeze. It is nil if it may revoke none.
+	revokedAtThaw func() int
 }
 
-var grantsSample = regexp.MustCompile(`(?m)^mqb_lease_grants_total (\d+)$`)
-
-// endedLeases doesn't count lines of the log, which suppresses a warning that repeats soon.
-func (c pinnedCluster) endedLeases(node string) int {
-	metrics, err := c.GetFrom(c.t.Context(), node, "/metrics")
-	fleettest.Must(c.t, err)
-
-	sample := grantsSample.FindSubmatch(metrics)
+func counterIn(t *testing.T, metrics []byte, name string) int {
+	sample := regexp.MustCompile(`(?m)^` + name + ` (\d+)$`).FindSubmatch(metrics)
 	if sample == nil {
-		c.t.Fatalf("%s has no count of its leases: %.300s", node, metrics)
+		t.Fatalf("no %s in %.300s", name, metrics)
 	}
 
-	grants, _ := strconv.Atoi(string(sample[1]))
-	return grants - 1
+	count, _ := strconv.Atoi(string(sample[1]))
+	return count
+}
+
+// expiredLeases returns how many leases a member has revoked because of its own timers.
+func expiredLeases(t *testing.T, member *harness.EtcdMember) int {
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+member.Addr+"/metrics", nil)
+	fleettest.Must(t, err)
+	request.Close = true
+
+	response, err := http.DefaultClient.Do(request)
+	fleettest.Must(t, err)
+	defer response.Body.Close()
+
+	metrics, err := io.ReadAll(response.Body)
+	fleettest.Must(t, err)
+	return counterIn(t, metrics, "etcd_debugging_server_lease_expired_total")
+}
+
+// grants returns how many leases each node has had, or nil if no revocation is excused. It doesn't count lines of the
+// log, which suppresses a warning that repeats within ten seconds.
+func (c pinnedCluster) grants() map[string]int {
+	if c.revokedAtThaw == nil {
+		return nil
+	}
+
+	grants := map[string]int{}
+	for _, name := range pinnedNodes {
+		metrics, err := c.GetFrom(c.t.Context(), name, "/metrics")
+		fleettest.Must(c.t, err)
+		grants[name] = counterIn(c.t, metrics, "mqb_lease_grants_total")
+	}
+
+	return grants
+}
+
+// revokedNodes returns the nodes whose lease has ended, but only if the frozen member has revoked as many leases.
+func (c pinnedCluster) revokedNodes(grantsBefore, grantsAfter map[string]int) (nodes []string) {
+	ended := 0
+	for name, before := range grantsBefore {
+		if grantsAfter[name] > before {
+			nodes, ended = append(nodes, name), ended+grantsAfter[name]-before
+		}
+	}
+
+	if ended > 0 && ended > c.revokedAtThaw() {
+		c.t.Logf("%d leases have ended, but the frozen member has revoked %d", ended, c.revokedAtThaw())
+		return nil
+	}
+
+	return nodes
 }
 
 func newPinnedCluster(t *testing.T, coordinator string) pinnedCluster {
@@ -234,7 +280,7 @@ func (c pinnedCluster) awaitExpiry(frozen string) {
 func (c pinnedCluster) freezeInTurn(freeze func(round int) (node string, thaw func())) {
 	t := c.t
 	stalls := watchStalls(t)
-	before := c.epochs()
+	before, grantsBefore := c.epochs(), c.grants()
 	for round, repeats := 0, 0; round < freezeCount(); {
 		stalls.takeLongest()
 		began := time.Now()
@@ -242,7 +288,8 @@ func (c pinnedCluster) freezeInTurn(freeze func(round int) (node string, thaw fu
 		thaw()
 		await(t, time.Second) // for the harm that a member does when it wakes
 
-		after, stall := c.epochs(), stalls.takeLongest()
+		after, grantsAfter, stall := c.epochs(), c.grants(), stalls.takeLongest()
+		revoked := c.revokedNodes(grantsBefore, grantsAfter)
 		var losers []string
 		var pause time.Duration
 		for _, name := range pinnedNodes {
@@ -251,14 +298,14 @@ func (c pinnedCluster) freezeInTurn(freeze func(round int) (node string, thaw fu
 			}
 
 			pause = max(pause, longestPause(t, c.output(name), began))
-			if c.endedAtThaw != nil && c.endedLeases(name) > c.endedAtThaw[name] {
+			if slices.Contains(revoked, name) {
 				t.Logf("freeze %d: the thaw ended the lease of %s, which cost %d epochs", round+1, name, after[name]-before[name])
 			} else if after[name] != before[name] {
 				losers = append(losers, fmt.Sprintf("%s (%d, then %d)", name, before[name], after[name]))
 			}
 		}
 
-		before = after
+		before, grantsBefore = after, grantsAfter
 		t.Logf("freeze %d: %d routes lost their epoch; writes paused for %v; the machine stalled for %v",
 			round+1, len(losers), pause.Round(time.Millisecond), stall.Round(time.Millisecond))
 		switch {
