@@ -20,6 +20,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -208,7 +209,7 @@ func (e *Engine) startMember() error {
 			FreelistType:   bbolt.FreelistMapType,
 		},
 	})
-	if errors.Is(err, bbolt.ErrTimeout) {
+	if errors.Is(err, bolterrors.ErrTimeout) {
 		return errors.New("cannot open raft.db: another process uses it (stop that process, or choose another data directory)")
 	}
 
