@@ -164,6 +164,8 @@ func (a *attempt) acquireAndRun(ctx context.Context, out *outcome) error {
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	ctx = a.supervise(ctx, cancel)
+
 	// Before records are read, there is nothing to drain. A hand-off must not wait for a
 	// database that doesn't respond.
 	opening, stopOpening := context.WithCancel(ctx)

@@ -1,6 +1,7 @@
 package actors
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -111,6 +112,16 @@ func (l *panicLog) survive(work func()) {
 }
 
 func (l *panicLog) reportBackground(bug error) { l.report(place{kind: inBackground}, bug, nil) }
+
+// supervise lets a panic in the background work of a connector end the run.
+func (a *attempt) supervise(run context.Context, cancel context.CancelCauseFunc) context.Context {
+	log := a.node.engine.panics
+	return panics.WithSupervisor(run, func(bug error) {
+		if cancel(bug); !errors.Is(context.Cause(run), bug) {
+			log.reportBackground(bug) // the run had ended already
+		}
+	})
+}
 
 // describePanic returns the error to show for a panic outside of a run. An actor may hold the secrets of many routes
 // and generations, so its panic can't be masked (invariant 11). Only the texts of Go's runtime are safe.

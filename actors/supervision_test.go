@@ -10,7 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/hook/actorhook"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -135,4 +137,43 @@ func TestThePauseDoublesWithEachPanicInARow(t *testing.T) {
 			}
 		}
 	})
+}
+
+// leasing is a source that works in the background of its first run, and panics there.
+type leasing struct {
+	connectors.Source
+	opened *atomic.Int64
+}
+
+func (s leasing) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	reader, err := s.Source.Open(ctx, claim)
+	if s.opened.Add(1) == 1 {
+		go panics.Supervise(ctx, func() { panic("a bug of the renewal") })()
+	}
+
+	return reader, err
+}
+
+func TestAPanicInTheBackgroundOfAConnectorEndsItsRun(t *testing.T) {
+	t.Parallel()
+	var opened atomic.Int64
+	b := setup(t, Timing{Backoff: time.Millisecond}, func(types []connectors.Type) []connectors.Type {
+		newSource := types[0].NewSource
+		types[0].NewSource = func(config any, site connectors.Site) (connectors.Source, error) {
+			source, err := newSource(config, site)
+			return leasing{source, &opened}, err
+		}
+
+		return types
+	})
+	b.route("r", 100, "")
+	b.await("r", "done in a new run", func(s lease.PartitionStatus) bool { return s.State == lease.StateDone && s.Epoch == 2 })
+
+	if failed := b.eventsOf(EventFailed); len(failed) != 1 || !strings.Contains(failed[0].Text, "a bug of the renewal") {
+		t.Errorf("the failures are %+v", failed)
+	}
+
+	if rows, count := b.rows("r"), b.node.Panics().Counts[inRun]; rows != 100 || count != 1 {
+		t.Errorf("%d rows after %d panics", rows, count)
+	}
 }

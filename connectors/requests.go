@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,7 +23,7 @@ func SendRequests(i, j, limit int, replies *message.Batch, send func(n int, repl
 		return &RowsError{Rows: []RowError{{Index: i, Err: err}}}
 	}
 
-	var senders sync.WaitGroup
+	var senders panics.WaitGroup
 	var next atomic.Int64
 	next.Store(int64(i))
 	var mu sync.Mutex // guards what follows, and replies

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // ErrNotAssigned means that the partition is no longer assigned to this node, or that
@@ -205,7 +205,7 @@ func displayTime() time.Time { return time.Now().UTC().Truncate(time.Millisecond
 // transaction compares each of them.
 func getKeys(ctx context.Context, c Coordinator, keys ...string) ([]*KV, error) {
 	kvs := make([]*KV, len(keys))
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.WithContext(ctx)
 	for i, key := range keys {
 		group.Go(func() (err error) {
 			kvs[i], _, err = c.Get(ctx, key)

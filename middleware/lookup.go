@@ -10,13 +10,13 @@ import (
 	"sort"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/message"
@@ -306,22 +306,13 @@ func (m *lookup) askAll(ctx context.Context, b *message.Batch) error {
 		return m.questions[0].ask(ctx, b)
 	}
 
-	errs, panics := make([]error, len(m.questions)), make([]any, len(m.questions))
-	var wg sync.WaitGroup
+	errs := make([]error, len(m.questions))
+	var wg panics.WaitGroup
 	for i, q := range m.questions {
-		wg.Go(func() {
-			defer func() { panics[i] = recover() }()
-			errs[i] = q.ask(ctx, b)
-		})
+		wg.Go(func() { errs[i] = q.ask(ctx, b) })
 	}
 
 	wg.Wait()
-	for _, value := range panics {
-		if value != nil {
-			panic(value) // the run handles it
-		}
-	}
-
 	return errors.Join(errs...)
 }
 

@@ -13,10 +13,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	api "github.com/aws/aws-sdk-go-v2/service/s3"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -117,7 +117,7 @@ func (s *Store) probeConditions(ctx context.Context, use storeUse) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	name := s.prefix + ".mqb-probe/" + rand.Text()
-	group, probing := errgroup.WithContext(ctx)
+	group, probing := panics.WithContext(ctx)
 	group.Go(func() error { return (&conditionProbe{Store: s, object: name + "-create"}).probeCreate(probing) })
 	if use == createAndSwap {
 		group.Go(func() error { return (&conditionProbe{Store: s, object: name + "-swap"}).probeSwap(probing) })
@@ -189,6 +189,8 @@ func (t *conditionProbe) racePuts(ctx context.Context, c condition) error {
 	paused := newHeldBody('1')
 	first := make(chan error, 1)
 	go func() {
+		defer panics.Recover(func(bug error) { first <- bug })
+
 		_, err := t.putObject(ctx, c, probeBody{paused, paused.content, heldBytes})
 		first <- err
 	}()
@@ -205,6 +207,8 @@ func (t *conditionProbe) racePuts(ctx context.Context, c condition) error {
 	overtaken := make(chan struct{})
 	go func() {
 		defer close(overtaken)
+		defer panics.Recover(func(bug error) { second = bug })
+
 		_, second = t.putObject(ctx, c, wholeBody('2'))
 	}()
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -160,6 +161,8 @@ var (
 // keepBound renews the binding until the connection ends. The server deletes a binding with its
 // exchange, and doesn't tell the consumer.
 func (c *consumer) keepBound(ctx context.Context) {
+	defer panics.Recover(panics.Supervisor(ctx))
+
 	exchange, closed := c.source.config.exchange(), c.conn.NotifyClose(make(chan *amqp091.Error, 1))
 	for failing := false; ; {
 		select {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
+
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // subscription is a consumer on a channel of its own.
@@ -48,7 +50,9 @@ func (c *connection) subscribe(ctx context.Context, queue string, window, maxWin
 		return nil, err
 	}
 
-	go s.collect(deliveries, s.NotifyClose(make(chan *amqp091.Error, 1)))
+	closed := s.NotifyClose(make(chan *amqp091.Error, 1))
+	go panics.Supervise(ctx, func() { s.collect(deliveries, closed) })()
+
 	return s, nil
 }
 

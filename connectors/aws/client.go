@@ -16,11 +16,11 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 	"github.com/aws/smithy-go"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -192,7 +192,7 @@ func entryError(code, message *string) error {
 
 // inParallel calls do for all items, as many at a time as a request can have.
 func inParallel[T any](items []T, do func(chunk []T) error) error {
-	var requests errgroup.Group
+	var requests panics.Group
 	requests.SetLimit(concurrentRequests)
 	for chunk := range slices.Chunk(items, batchEntries) {
 		requests.Go(func() error { return do(chunk) })

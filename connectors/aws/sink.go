@@ -13,7 +13,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
 	"github.com/aws/smithy-go/middleware"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
@@ -21,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -178,7 +178,7 @@ func (w *writer) sendAtOnce(ctx context.Context, requests [][]outgoing) []answer
 	}
 
 	answers := make([]answer, len(requests))
-	var group errgroup.Group
+	var group panics.Group
 	group.SetLimit(concurrentRequests)
 	for k, messages := range requests {
 		group.Go(func() error {

@@ -15,10 +15,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/sqs"
 	"github.com/aws/aws-sdk-go-v2/service/sqs/types"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 const (
@@ -117,8 +117,8 @@ func (s *source) consume(ctx context.Context, claim connectors.Claim) (delivery.
 	}
 	c.life, c.stop = context.WithCancel(context.Background())
 	c.running, c.end = context.WithCancel(c.life)
-	c.extender.Go(c.extendForever)
-	go c.receiveForever()
+	c.extender.Go(panics.Supervise(ctx, c.extendForever))
+	go panics.Supervise(ctx, c.receiveForever)()
 	return c, nil
 }
 
@@ -204,7 +204,7 @@ func (c *consumer) receiveAtOnce(requests int) (messages, size int, err error) {
 		wait = 0
 	}
 
-	var group errgroup.Group
+	var group panics.Group
 	var mu sync.Mutex
 	for range requests {
 		group.Go(func() error {

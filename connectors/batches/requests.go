@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -161,7 +162,7 @@ func (w *requestWrite) linkLanes() {
 }
 
 func (w *requestWrite) sendLanes() {
-	var senders sync.WaitGroup
+	var senders panics.WaitGroup
 	var taken atomic.Int64
 	var repliesMu sync.Mutex
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -59,7 +59,7 @@ func (f *finder) WriteReply(ctx context.Context, batch *message.Batch, i, j int,
 		answered += f.askTogether(ctx, batch, i, found)
 	}
 
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(finderQueries)
 	for m := answered; m < j; m++ {
 		group.Go(func() error {

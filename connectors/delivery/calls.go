@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -64,6 +65,7 @@ func (r *CallReader[Tag]) Serve(ctx context.Context, handle connectors.CallHandl
 	ctx, cancel := r.life.Limit(ctx)
 	defer cancel()
 
+	endRun := panics.Supervisor(ctx)
 	var calls errgroup.Group
 	calls.SetLimit(concurrentCalls)
 	defer func() { _ = calls.Wait() }()
@@ -88,6 +90,8 @@ func (r *CallReader[Tag]) Serve(ctx context.Context, handle connectors.CallHandl
 		received.AddTo(call.request, r.next)
 		r.next++
 		calls.Go(func() error {
+			defer panics.Recover(endRun)
+
 			r.serveCall(ctx, tag, call, handle)
 			return nil
 		})

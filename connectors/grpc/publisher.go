@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -96,6 +97,8 @@ func (w *publisher) publish(ctx context.Context, messages []*published, replies 
 	if err == nil {
 		// The server answers while it still receives.
 		go func() {
+			defer panics.Recover(panics.Supervisor(ctx))
+
 			for _, p := range messages {
 				if call.SendMsg(p.encoded) != nil {
 					return // RecvMsg returns why

@@ -13,7 +13,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -126,22 +128,22 @@ func (s *serverSource) Close() error {
 }
 
 // Open implements connectors.Source.
-func (s *serverSource) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+func (s *serverSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	served, err := s.servedMethod()
 	if err != nil {
 		return nil, err
 	}
 
 	q := &server{serverSource: s, claim: claim, method: served, arrived: make(chan *call), life: wait.NewLifetime()}
-	handlers := map[string]listen.Handler{publishPath: q.serveUnary, publishBatchPath: q.serveStream}
+	byPath := map[string]listen.Handler{publishPath: q.serveUnary, publishBatchPath: q.serveStream}
 	if served != nil {
-		handlers = map[string]listen.Handler{served.path: q.serveUnary}
+		byPath = map[string]listen.Handler{served.path: q.serveUnary}
 	}
 
-	for path, handler := range handlers {
+	for path, handler := range byPath {
 		endpoint := s.endpoint
 		endpoint.Path, endpoint.Log = path, claim.Log
-		attachment, err := listen.Attach(endpoint, handler)
+		attachment, err := listen.Attach(endpoint, handlers.Supervise(ctx, handler))
 		if err != nil {
 			_ = q.Close()
 			return nil, err
@@ -344,15 +346,21 @@ func (s *server) serveStream(w http.ResponseWriter, r *http.Request) bool {
 	body := x.bufferedBody()
 	pending := make(chan *call, maxPending)
 	answered := make(chan error, 1)
+	giveUp := func() {
+		cancel()
+		_ = body.Close() // ends receiveAll
+	}
+
 	go func() {
-		answered <- s.answerAll(ctx, pending, x, func() {
-			cancel()
-			_ = body.Close() // ends receiveAll
-		})
+		defer panics.Recover(func(bug error) { giveUp(); answered <- bug })
+
+		answered <- s.answerAll(ctx, pending, x, giveUp)
 	}()
 	data, err := s.receiveAll(ctx, x, pending)
 	close(pending)
 	failed := <-answered
+	panics.Continue(failed)
+
 	switch {
 	case failed != nil:
 		x.end(codes.DeadlineExceeded, "no answer in time")

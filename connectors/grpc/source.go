@@ -11,13 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -136,7 +136,7 @@ func (c *client) openStream(path string, request []byte) *stream {
 		defer cancel(nil)
 		ctx, stop := limited(ctx, c.config.OverallTimeout, errOverall)
 		defer stop()
-		s.err = s.receiveAll(ctx, request)
+		s.err = panics.Guard(func() error { return s.receiveAll(ctx, request) })()
 	}()
 	return s
 }
@@ -359,7 +359,7 @@ func (s *subscription) Receive(ctx context.Context, wait bool) (*delivery.Messag
 
 // Acknowledge implements delivery.Queue.
 func (s *subscription) Acknowledge(ctx context.Context, ids []string) error {
-	var calls errgroup.Group
+	var calls panics.Group
 	calls.SetLimit(concurrentCalls)
 	for _, id := range ids {
 		calls.Go(func() error { return s.acknowledge(ctx, id) })

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/message"
 )
@@ -167,9 +168,9 @@ type reader struct {
 	first   int64
 }
 
-func (r *reader) attach() (err error) {
+func (r *reader) attach(ctx context.Context) (err error) {
 	if r.attachment == nil {
-		r.attachment, err = listen.Attach(r.endpoint, r.serveHTTP)
+		r.attachment, err = listen.Attach(r.endpoint, handlers.Supervise(ctx, r.serveHTTP))
 	}
 
 	return err
@@ -178,7 +179,7 @@ func (r *reader) attach() (err error) {
 // Serve implements connectors.CallServer.
 func (r *reader) Serve(ctx context.Context, handle connectors.CallHandler) error {
 	r.handle = handle
-	if err := r.attach(); err != nil {
+	if err := r.attach(ctx); err != nil {
 		return err
 	}
 
@@ -209,7 +210,7 @@ func (r *reader) nextNumber() (int64, bool) {
 
 // Read implements connectors.Reader. It takes all requests that wait.
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
-	if err := r.attach(); err != nil {
+	if err := r.attach(ctx); err != nil {
 		return nil, err
 	}
 

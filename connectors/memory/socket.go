@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -71,14 +72,14 @@ func (s *socketSource) Identify(context.Context, connectors.Partition, string) (
 func (s *socketSource) Check(context.Context) error { return nil }
 func (s *socketSource) Close() error                { return nil }
 
-func (s *socketSource) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+func (s *socketSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	listener, err := listenSocket(s.path)
 	if err != nil {
 		return nil, err
 	}
 
 	q := &socketQueue{listener: listener, log: cmp.Or(claim.Log, slog.Default()), arrived: make(chan *delivery.Message[socketTag], s.capacity), conns: map[net.Conn]bool{}, life: wait.NewLifetime()}
-	q.senders.Go(q.acceptLoop)
+	q.senders.Go(panics.Supervise(ctx, func() { q.acceptLoop(ctx) }))
 	return delivery.NewReader(claim, q)
 }
 
@@ -135,7 +136,8 @@ type socketQueue struct {
 	conns map[net.Conn]bool
 }
 
-func (q *socketQueue) acceptLoop() {
+// acceptLoop ends with Close. run only supervises the connections.
+func (q *socketQueue) acceptLoop(run context.Context) {
 	for {
 		conn, err := q.listener.Accept()
 		if err != nil {
@@ -151,10 +153,10 @@ func (q *socketQueue) acceptLoop() {
 			return
 		}
 
-		q.senders.Go(func() {
+		q.senders.Go(panics.Supervise(run, func() {
 			defer q.forget(conn)
 			q.receiveLoop(conn)
-		})
+		}))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/db/relay"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -64,6 +65,8 @@ type fetcher struct {
 
 func (f *fetcher) run(ctx context.Context) {
 	defer close(f.chunks)
+	defer panics.Recover(func(bug error) { f.err = bug })
+
 	if len(f.at.Views) > 0 {
 		f.start = f.at.Views[0].At
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -57,9 +58,9 @@ type tag struct {
 	claim bson.ObjectID
 }
 
-func newQueue(s *source, coll *mongo.Collection, drains bool) *queue {
+func newQueue(ctx context.Context, s *source, coll *mongo.Collection, drains bool) *queue {
 	q := &queue{source: s, coll: coll, decoder: s.newDecoder(), drains: drains, claims: map[bson.ObjectID]int{}, scratch: message.NewBatch(), life: wait.NewLifetime()}
-	q.renewal.Go(q.renewLocks)
+	q.renewal.Go(panics.Supervise(ctx, q.renewLocks))
 	return q
 }
 

@@ -114,7 +114,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	if s.config.isQueue() {
-		return delivery.NewReader(claim, newQueue(s, coll, claim.Spec.ExitOnEmpty))
+		return delivery.NewReader(claim, newQueue(ctx, s, coll, claim.Spec.ExitOnEmpty))
 	}
 
 	first, _, err := message.RunNumbers(claim.Epoch)

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -107,7 +108,9 @@ func (s *source) consume(ctx context.Context, claim connectors.Claim) (delivery.
 
 	c.conn, c.subscribed = conn, make(chan error, 1)
 	subscription := s.newSubscription(&claim, conn.limits)
-	go func() { c.subscribed <- s.subscribe(c.life, conn, subscription) }()
+	subscribe := panics.Guard(func() error { return s.subscribe(c.life, conn, subscription) })
+	go func() { c.subscribed <- subscribe() }()
+
 	if err := c.awaitSubscription(ctx); err != nil {
 		_ = c.Close()
 		return nil, err

@@ -7,6 +7,8 @@ import (
 
 	v5 "github.com/eclipse/paho.golang/packets"
 	v3 "github.com/eclipse/paho.mqtt.golang/packets"
+
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // translatedConn is a connection to a broker that speaks MQTT 3.1.1. The client speaks MQTT 5 with it.
@@ -23,6 +25,8 @@ func translate(conn net.Conn) net.Conn {
 	c := &translatedConn{conn, answers, requestWriter, make(chan struct{})}
 	go func() {
 		defer close(c.sent)
+		defer panics.Recover(func(bug error) { _ = requests.CloseWithError(bug) })
+
 		for {
 			packet, err := v5.ReadPacket(requests)
 			if err == nil {
@@ -38,6 +42,8 @@ func translate(conn net.Conn) net.Conn {
 		}
 	}()
 	go func() {
+		defer panics.Recover(func(bug error) { _ = answerWriter.CloseWithError(bug) })
+
 		for {
 			packet, err := v3.ReadPacket(conn)
 			if err == nil {

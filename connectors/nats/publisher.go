@@ -12,6 +12,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // publisher sends messages to a stream, and waits for the answers of many at once. The library can do
@@ -39,10 +41,17 @@ type result struct {
 	err         error
 }
 
-func newPublisher(conn *connection) (*publisher, error) {
+func newPublisher(ctx context.Context, conn *connection) (*publisher, error) {
 	p := &publisher{conn: conn, prefix: conn.NewInbox() + ".", complete: make(chan struct{}, 1)}
+	endRun := panics.Supervisor(ctx)
+	receive := func(answer *nats.Msg) {
+		defer panics.Recover(endRun) // the library doesn't recover
+
+		p.receive(answer)
+	}
+
 	var err error
-	if p.subscription, err = conn.Subscribe(p.prefix+"*", p.receive); err != nil {
+	if p.subscription, err = conn.Subscribe(p.prefix+"*", receive); err != nil {
 		return nil, err
 	}
 

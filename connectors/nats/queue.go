@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -182,6 +183,8 @@ type heldMessage struct {
 // request keeps messages ready until prefetch_count or maxHeldBytes are unacknowledged.
 func (q *queue) request() {
 	defer close(q.ended)
+	defer panics.Recover(q.stop)
+
 	for q.life.Err() == nil {
 		q.mu.Lock()
 		room, heldBytes := cap(q.arrived)-len(q.unacked), q.heldBytes
@@ -225,6 +228,8 @@ func (q *queue) requestMessages(n int) error {
 // keepMessages tells the server which messages are still being worked on. Otherwise it would deliver
 // them to another consumer. Messages that arrived since the last tick can wait for the next one.
 func (q *queue) keepMessages() {
+	defer panics.Recover(q.stop)
+
 	ticker := time.NewTicker(q.wait / 3)
 	defer ticker.Stop()
 	for seen := 0; ; {

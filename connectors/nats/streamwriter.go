@@ -50,7 +50,7 @@ func (s *sink) openStreamWriter(ctx context.Context, claim connectors.Claim, bas
 		}
 	}
 
-	if w.publisher, err = newPublisher(w.conn); err != nil {
+	if w.publisher, err = newPublisher(ctx, w.conn); err != nil {
 		return nil, w.conn.wrapError("publish to "+s.config.Subject, err)
 	}
 

@@ -11,13 +11,12 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -107,7 +106,7 @@ func (b *partBucket) EachPart(ctx context.Context, stem string, fn func(string, 
 	}
 
 	var calling sync.Mutex
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(parallelListings)
 	for _, folder := range append(folders, "") {
 		group.Go(func() error {

@@ -9,10 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 var (
@@ -97,7 +96,7 @@ func (w *setWriter) readReceipt(ctx context.Context, name string) (*receipt, err
 }
 
 func (w *setWriter) allExist(ctx context.Context, names []string) (bool, error) {
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(parallelParts)
 	for _, name := range names {
 		group.Go(func() error {

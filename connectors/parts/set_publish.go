@@ -12,12 +12,11 @@ import (
 	"math"
 	"os"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/partcount"
 )
 
@@ -209,7 +208,7 @@ func (w *setWriter) unpackStored(ctx context.Context, name string) error {
 
 // createParts creates the parts that don't exist yet.
 func (w *setWriter) createParts(ctx context.Context, names []string, source partSource, create partCreator) error {
-	group, creating := errgroup.WithContext(ctx)
+	group, creating := panics.WithContext(ctx)
 	group.SetLimit(parallelParts)
 	for k := 0; k < len(names) && creating.Err() == nil; k++ {
 		spool, err := w.newSpool()

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/relay"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -60,6 +61,7 @@ type fetcher struct {
 // run closes the connection before it waits with the last page.
 func (f *fetcher) run(ctx context.Context, tables []copiedTable, from *changes.Backfill) {
 	defer close(f.pages)
+	defer panics.Recover(func(bug error) { f.err = bug; dial.CloseConn(f.conn) })
 
 	f.filling, f.spare = &page{}, &page{}
 	f.err = dial.GiveWay(ctx, f.conn, f.reader.lend, func(ctx context.Context) (err error) {

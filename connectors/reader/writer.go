@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -279,11 +280,17 @@ func (w *writer) openPartition(ctx context.Context, partition connectors.Partiti
 	return nil
 }
 
+func (f *feed) readGuarded(ctx context.Context) (batch *message.Batch, err error) {
+	defer panics.Recover(func(bug error) { err = bug })
+
+	return f.Read(ctx)
+}
+
 // readAhead reads a partition until it fails or the writer is closed.
 func (w *writer) readAhead(f *feed) {
 	for {
 		next := arrival{partition: f.partition, began: time.Now()}
-		next.batch, next.err = f.Read(w.life)
+		next.batch, next.err = f.readGuarded(w.life)
 		select {
 		case w.arrivals <- next:
 		case <-w.life.Done():

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -34,7 +35,7 @@ func (s *sink) readSettings(ctx context.Context, redis *dial.Session) ([]serverS
 		all     []serverSettings
 		failure error
 		mu      sync.Mutex
-		readers sync.WaitGroup
+		readers panics.WaitGroup
 	)
 
 	for _, node := range nodes {

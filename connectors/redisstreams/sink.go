@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/destination"
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -178,7 +179,7 @@ func (w *writer) commitAll(ctx context.Context, redis *dial.Session, transaction
 		return
 	}
 
-	var commits sync.WaitGroup
+	var commits panics.WaitGroup
 	for _, txn := range transactions {
 		commits.Go(func() { commit(txn) })
 	}

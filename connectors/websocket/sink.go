@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -134,6 +135,8 @@ func newWriter(s *sink, conn *websocket.Conn, gate func() error) *writer {
 // discardAnswers reads and drops the server's messages. Without a reader, pings and close frames wouldn't be handled.
 func (w *writer) discardAnswers() {
 	defer close(w.lost)
+	defer panics.Recover(func(bug error) { w.reason = bug })
+
 	w.conn.SetReadLimit(-1)
 	for {
 		_, answer, err := w.conn.Reader(context.Background())

@@ -13,7 +13,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -66,7 +68,7 @@ func (s *source) Close() error {
 }
 
 // Open implements connectors.Source.
-func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	endpoint := s.endpoint
 	endpoint.Log = claim.Log
 	q := &clients{
@@ -75,7 +77,7 @@ func (s *source) Open(_ context.Context, claim connectors.Claim) (connectors.Rea
 		life:   wait.NewLifetime(),
 	}
 	var err error
-	if q.attachment, err = listen.Attach(endpoint, q.serveHTTP); err != nil {
+	if q.attachment, err = listen.Attach(endpoint, handlers.Supervise(ctx, q.serveHTTP)); err != nil {
 		return nil, err
 	}
 
@@ -129,13 +131,16 @@ func (c *clients) serveHTTP(w http.ResponseWriter, r *http.Request) bool {
 	defer context.AfterFunc(c.life, func() { time.AfterFunc(closeTimeout, hangUp) })()
 	connected := newClient(conn, hangUp)
 	ctx, cancel := context.WithCancel(context.Background())
-	var tasks sync.WaitGroup
+	var tasks panics.WaitGroup
 	defer tasks.Wait()
 	defer cancel()
-	tasks.Go(func() { connected.pingLoop(ctx) })
 	tasks.Go(func() {
+		defer cancel()
+		connected.pingLoop(ctx)
+	})
+	tasks.Go(func() {
+		defer cancel()
 		connected.answerLoop(ctx, c.life)
-		cancel()
 	})
 	c.receiveLoop(ctx, connected)
 	return true

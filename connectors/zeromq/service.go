@@ -40,11 +40,11 @@ type part struct {
 	index int
 }
 
-func (s *source) openService(claim connectors.Claim) (connectors.Reader, error) {
+func (s *source) openService(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	service := &service{identity: claim.Identity(), log: claim.Log}
 	service.arrived = make(chan *delivery.Message[*part], s.config.BufferSize)
 	var err error
-	service.socket, err = openSocket(s.config, s.spec, s.kind, claim.Log, func(ctx context.Context, from *peer, frames [][]byte) {
+	service.socket, err = openSocket(ctx, s.config, s.spec, s.kind, claim.Log, func(ctx context.Context, from *peer, frames [][]byte) {
 		delimiter := slices.IndexFunc(frames, func(frame []byte) bool { return len(frame) == 0 })
 		if delimiter < 0 || delimiter == len(frames)-1 {
 			return // not a request

@@ -60,7 +60,7 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 }
 
 // open returns the socket.
-func (s *sink) open(log *slog.Logger) (*socket, error) {
+func (s *sink) open(ctx context.Context, log *slog.Logger) (*socket, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -82,7 +82,7 @@ func (s *sink) open(log *slog.Logger) (*socket, error) {
 	}
 
 	var err error
-	s.socket, err = openSocket(s.config, s.spec, s.kind, log, receive)
+	s.socket, err = openSocket(ctx, s.config, s.spec, s.kind, log, receive)
 	return s.socket, err
 }
 
@@ -99,7 +99,7 @@ func (s *sink) Close() error {
 }
 
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
-	socket, err := s.open(claim.Log)
+	socket, err := s.open(ctx, claim.Log)
 	if err != nil {
 		return nil, err
 	}

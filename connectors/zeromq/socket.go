@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -40,6 +41,8 @@ type socket struct {
 	kind    string
 	address string
 	log     *slog.Logger
+	// endRun ends the run that has opened the socket. Others that use it only lose the peer.
+	endRun func(bug error)
 	// receive gets the messages of all peers. It may wait until the context ends.
 	receive func(ctx context.Context, from *peer, frames [][]byte)
 
@@ -67,8 +70,8 @@ type peer struct {
 }
 
 // openSocket listens, or begins to connect.
-func openSocket(config *Config, spec *route.Spec, kind string, log *slog.Logger, receive func(context.Context, *peer, [][]byte)) (*socket, error) {
-	s := &socket{config: config, spec: spec, kind: kind, log: log, receive: receive}
+func openSocket(ctx context.Context, config *Config, spec *route.Spec, kind string, log *slog.Logger, receive func(context.Context, *peer, [][]byte)) (*socket, error) {
+	s := &socket{config: config, spec: spec, kind: kind, log: log, receive: receive, endRun: panics.Supervisor(ctx)}
 	var err error
 	if s.address, err = config.address(); err != nil {
 		return nil, connectors.Permanent(s.wrapError("open", err), "")
@@ -191,7 +194,8 @@ func (s *socket) acceptLoop() {
 }
 
 // serve reads from a peer until the connection ends.
-func (s *socket) serve(conn net.Conn) error {
+func (s *socket) serve(conn net.Conn) (err error) {
+	defer panics.Recover(func(bug error) { err = errors.New("internal error"); s.endRun(bug) })
 	defer conn.Close()
 	defer context.AfterFunc(s.life, func() { _ = conn.Close() })()
 	reader := bufio.NewReaderSize(conn, readAhead)

@@ -54,16 +54,16 @@ func (s *source) Close() error { return nil }
 // Open implements connectors.Source.
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	if s.kind == kindRep {
-		return s.openService(claim)
+		return s.openService(ctx, claim)
 	}
 
 	return delivery.Open(ctx, claim, s.listen)
 }
 
-func (s *source) listen(_ context.Context, claim connectors.Claim) (delivery.Queue[struct{}], error) {
+func (s *source) listen(ctx context.Context, claim connectors.Claim) (delivery.Queue[struct{}], error) {
 	i := &inbox{inboxOf: inboxOf[struct{}]{arrived: make(chan *delivery.Message[struct{}], s.config.BufferSize)}, url: s.config.URL, log: claim.Log}
 	var err error
-	i.socket, err = openSocket(s.config, s.spec, s.kind, claim.Log, func(ctx context.Context, _ *peer, frames [][]byte) {
+	i.socket, err = openSocket(ctx, s.config, s.spec, s.kind, claim.Log, func(ctx context.Context, _ *peer, frames [][]byte) {
 		var origin []delivery.Pair
 		if s.kind == kindSub && len(frames) > 1 {
 			if s.config.SourceMetadata {

@@ -68,6 +68,9 @@ func Permanent(err error, hint string) error {
 // Connection marks an error of the connection to a system.
 func Connection(err error) error { return &Error{Class: ClassConnection, Err: err} }
 
+// ErrPanic matches the errors that internal/panics makes of panics.
+var ErrPanic = errors.New("panic")
+
 // Classify decides how to handle an error; no other code does. An *Error has its own class.
 // Unknown errors are retried, since a permanent stop would need an operator to step in.
 func Classify(err error) Class {
@@ -82,6 +85,8 @@ func Classify(err error) Class {
 		return ClassSuspended
 	case errors.Is(err, ErrSuspect):
 		return ClassSuspect
+	case errors.Is(err, ErrPanic):
+		return ClassBug
 	case errors.Is(err, ErrGap):
 		return ClassGap
 	case errors.Is(err, ErrRegressed):

@@ -18,6 +18,9 @@ type PanicError struct {
 
 func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
 
+// Is keeps the class of a panic, even if a connector wraps it like an error of its server.
+func (e *PanicError) Is(target error) bool { return target == fault.ErrPanic }
+
 // Recover stops a panic, and gives fail an error of class bug. It only works if it is deferred directly:
 //
 //	defer panics.Recover(fetcher.endReaders)
@@ -25,19 +28,34 @@ func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v", e.Value) }
 // A panic ends the process unless its own goroutine recovers it. So a goroutine that works for runs begins with
 // this line, and its fail ends those runs.
 func Recover(fail func(error)) {
-	if value := recover(); value != nil {
-		fail(&fault.Error{Class: fault.ClassBug, Err: &PanicError{Value: value, Stack: debug.Stack()}})
+	value := recover()
+	if value == nil {
+		return
 	}
+
+	panicked, isContinued := value.(*PanicError) // see Continue
+	if !isContinued {
+		panicked = &PanicError{Value: value, Stack: debug.Stack()}
+	}
+
+	fail(&fault.Error{Class: fault.ClassBug, Err: panicked})
 }
 
 // Guard returns a function that calls work, and returns its panic as an error of class bug:
 //
-//	group.Go(panics.Guard(upload))
+//	go func() { result <- panics.Guard(upload)() }()
 func Guard(work func() error) func() error {
 	return func() (err error) {
 		defer Recover(func(bug error) { err = bug })
 
 		return work()
+	}
+}
+
+// Continue panics again if err is the panic of another goroutine. Recover keeps the first stack.
+func Continue(err error) {
+	if panicked, ok := errors.AsType[*PanicError](err); ok {
+		panic(panicked)
 	}
 }
 

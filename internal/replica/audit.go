@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -32,7 +33,7 @@ func (r *run) startAudit(ctx context.Context) (stop func()) {
 	r.audit.run, r.audit.term = r, r.term
 	ctx, cancel := context.WithCancel(ctx)
 	var auditor sync.WaitGroup
-	auditor.Go(func() { r.Auditor(ctx, &r.audit) })
+	auditor.Go(panics.Supervise(ctx, func() { r.Auditor(ctx, &r.audit) }))
 
 	return func() {
 		cancel()

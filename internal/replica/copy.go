@@ -9,12 +9,11 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
@@ -262,7 +261,7 @@ func (c *copier) run(ctx context.Context) error {
 	defer c.guard.close()
 
 	var next atomic.Int64
-	group, ctx := errgroup.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.MaxRate)))
+	group, ctx := panics.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.MaxRate)))
 	for range min(c.workers, len(c.tasks)) {
 		group.Go(func() error {
 			session, err := c.owner.connect(ctx, c.term)

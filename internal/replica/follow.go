@@ -6,9 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 const (
@@ -85,7 +84,7 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 		f.ahead.until = r.Until
 	}
 
-	group, streaming := errgroup.WithContext(ctx)
+	group, streaming := panics.WithContext(ctx)
 	stream, err := r.Source.Follow(streaming, r.Slot, f.reached)
 	if err != nil {
 		return err

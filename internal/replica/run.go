@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 var (
@@ -471,6 +472,8 @@ func (r *run) runRound(ctx context.Context) error {
 	copied := make(chan struct{})
 	go func() {
 		defer close(copied)
+		defer panics.Recover(func(bug error) { copyErr = bug })
+
 		copyErr = copier.run(ctx)
 	}()
 

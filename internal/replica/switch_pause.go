@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -25,6 +26,8 @@ func (a *attempt) followAndPause(ctx context.Context) error {
 	job.DrainsAfter = fenced
 	go func() {
 		defer close(drained)
+		defer panics.Recover(cancel)
+
 		if err := a.Run(ctx, job); err != nil {
 			cancel(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -152,7 +153,7 @@ func (t *Tracer) exportQueue(ctx context.Context) (rejection error) {
 
 	for len(spans) > 0 {
 		batch := spans[:min(len(spans), t.options.BatchSpans)]
-		switch err := t.exporter.Export(ctx, batch); {
+		switch err := t.export(ctx, batch); {
 		case errors.Is(err, ErrRejected):
 			rejection = err
 			t.dropped.Add(int64(len(batch)))
@@ -191,4 +192,14 @@ func (t *Tracer) Close() {
 			return
 		}
 	}
+}
+
+// export drops spans that make the exporter panic, since no run depends on them.
+func (t *Tracer) export(ctx context.Context, batch []*Span) (err error) {
+	defer panics.Recover(func(bug error) {
+		t.log.Error("recovered from a panic", "stack", panics.Stack(bug))
+		err = ErrRejected
+	})
+
+	return t.exporter.Export(ctx, batch)
 }

@@ -2,14 +2,13 @@ package records
 
 import (
 	"context"
-	"fmt"
 	"runtime"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -79,7 +78,7 @@ type blockJob struct {
 	start, end int64 // of the block
 	decodedEnd int64 // where the records in the batch end
 	batch      *message.Batch
-	panicked   any
+	panicked   error
 	done       chan struct{}
 }
 
@@ -112,6 +111,8 @@ func newReadAhead(life context.Context, r *Reader, d blockDecoder) *readAhead {
 
 func (a *readAhead) runWorker() {
 	defer a.workers.Done()
+	defer panics.Recover(panics.Supervisor(a.ctx))
+
 	var own []byte
 	for {
 		j, block := a.nextJob(&own)
@@ -126,13 +127,9 @@ func (a *readAhead) runWorker() {
 // decodeJob decodes a block. It catches a panic, so that the reader can raise it on its own
 // goroutine.
 func (a *readAhead) decodeJob(j *blockJob, block []byte) {
-	defer func() {
-		if v := recover(); v != nil {
-			j.panicked = fmt.Sprintf("%v\n%s", v, debug.Stack())
-		}
+	defer close(j.done)
+	defer panics.Recover(func(bug error) { j.panicked = bug })
 
-		close(j.done)
-	}()
 	n := a.decoder.decodeBlock(j.batch, block, j.start)
 	j.batch.Read = j.batch.Len()
 	j.decodedEnd = j.start + int64(n)
@@ -236,10 +233,7 @@ func (r *Reader) takeReadAhead(ctx context.Context) (*message.Batch, error) {
 			return nil, ctx.Err()
 		}
 
-		if j.panicked != nil {
-			panic(j.panicked)
-		}
-
+		panics.Continue(j.panicked)
 		if j.start != r.position.Offset {
 			// The recordReader has passed the beginning of this block: it was cut in the wrong
 			// place.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -38,7 +39,7 @@ func GiveWay(ctx context.Context, conn *pgx.Conn, watcher Lender, work func(cont
 	pid, socket := processID(conn.PgConn()), conn.PgConn().Conn()
 	watched := make(chan error, 1)
 	go func() {
-		err := watchWaiters(ctx, working, watcher, pid)
+		err := panics.Guard(func() error { return watchWaiters(ctx, working, watcher, pid) })()
 		if err != nil {
 			_ = socket.Close()
 			interrupt()

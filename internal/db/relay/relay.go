@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -137,6 +138,7 @@ func run(ctx context.Context, produce Producer, consume func(io.Reader) error) e
 	queue := &Queue{filling: newChunk(), flushed: make(chan *chunk, maxAhead), taken: make(chan struct{}, 1)}
 	go func() {
 		defer close(queue.flushed)
+		defer panics.Recover(fail)
 
 		if err := produce(ctx, queue); err != nil {
 			fail(err)

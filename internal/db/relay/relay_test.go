@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/fault"
 )
 
 func FuzzRowsArriveAsTheyWereWritten(f *testing.F) {
@@ -110,4 +111,12 @@ func TestReadersShareAThrottle(t *testing.T) {
 			t.Errorf("got %v after %v", err, time.Since(began))
 		}
 	})
+}
+
+// Hazard: the copy looks complete, because its producer has ended.
+func TestAPanicOfTheProducerFailsTheCopy(t *testing.T) {
+	err := Each(t.Context(), func(db.Row) error { return nil }, func(context.Context, *Queue) error { panic("a bug of the driver") })
+	if !errors.Is(err, fault.ErrPanic) {
+		t.Errorf("got %v", err)
+	}
 }

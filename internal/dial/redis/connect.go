@@ -16,6 +16,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // maxRedirections ends the loop between two cluster nodes that name each other as the owner of a slot.
@@ -128,6 +129,8 @@ func (l *Link) pingAnyNode(cluster rueidis.Client) error {
 	answers := make(chan error, len(nodes))
 	for _, node := range nodes {
 		l.workers.Go(func() {
+			defer panics.Recover(func(bug error) { answers <- bug })
+
 			// The first answer must not cancel the others: a command that waits for the same dial would fail.
 			ctx, cancel := context.WithTimeout(l.life, l.timeout)
 			defer cancel()

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // ErrReplaced is why a session ends whose server has lost its role.
@@ -79,7 +80,10 @@ func (l *Link) currentAttempt() *attempt {
 	next := &attempt{done: make(chan struct{})}
 	l.latest = next
 	l.workers.Go(func() {
-		next.session, next.err = l.connect()
+		next.err = panics.Guard(func() (err error) {
+			next.session, err = l.connect()
+			return err
+		})()
 		close(next.done)
 
 		if next.err == nil {

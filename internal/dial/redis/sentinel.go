@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/rueidis"
+
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // The library's own Sentinel client needs ROLE on the primary, and SUBSCRIBE on the Sentinels. Restricted
@@ -125,6 +127,8 @@ func (l *Link) findPrimary(sentinel *server) (string, error) {
 // watchPrimary ends the session when a Sentinel names another primary. The former one may accept writes
 // for many more seconds. Without any Sentinel, the session continues.
 func (l *Link) watchPrimary(session *Session, sentinel *server, primary string) {
+	defer panics.Recover(session.end)
+
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 

@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,7 +25,7 @@ func retryScan(read func() error) error {
 // starts at its first row, and returns the function for its rows.
 func (c *comparison) scanBoth(ctx context.Context, begin func(*side) func(db.Row)) error {
 	return c.withSnapshot(ctx, func(snapshot db.Snapshot, table *db.Table) error {
-		group, ctx := errgroup.WithContext(ctx)
+		group, ctx := panics.WithContext(ctx)
 		scanSource := func(snapshot db.Snapshot, table *db.Table) error {
 			return snapshot.Rows(table, "").Each(ctx, c.newEditor().Passing(neverFail(begin(c.source))))
 		}

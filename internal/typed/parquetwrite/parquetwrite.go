@@ -13,6 +13,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -68,6 +69,7 @@ func (b *backend) Begin(columns []message.Column) error {
 
 	go func() {
 		defer close(b.done)
+		defer panics.Recover(func(bug error) { b.err = bug })
 
 		writer := newGroupWriter(b.schema, b.codec)
 		for next := range b.jobs {

@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -258,6 +259,8 @@ func (w *TypedWriter) writePipe(ctx context.Context, commit func(state []byte) e
 	defer context.AfterFunc(ctx, func() { from.CloseWithError(ctx.Err()) })()
 	copied := make(chan error, 1)
 	go func() {
+		defer panics.Recover(func(bug error) { from.CloseWithError(bug); copied <- bug })
+
 		_, err := io.Copy(w.file, from)
 		from.CloseWithError(err)
 		copied <- err

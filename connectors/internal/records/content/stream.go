@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -76,11 +76,7 @@ func NewStream(f Feed, live bool, budget *message.Budget, maxRecord int64) *Stre
 // fillWindow reads the feed until the stream is closed or broken.
 func (s *Stream) fillWindow() {
 	defer close(s.done)
-	defer func() {
-		if v := recover(); v != nil {
-			_ = s.addBytes(0, &connectors.Error{Class: connectors.ClassBug, Err: fmt.Errorf("panic: %v\n%s", v, debug.Stack())})
-		}
-	}()
+	defer panics.Recover(func(bug error) { _ = s.addBytes(0, bug) })
 	for {
 		space := s.awaitSpace()
 		if space == nil {

@@ -12,10 +12,10 @@ import (
 	azblob "github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/google/uuid"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // parallelBlocks is how many blocks of a blob are sent at once. They are streamed from its file.
@@ -55,7 +55,7 @@ func (s *store) PutChunks(ctx context.Context, u blob.Upload, chunkSize int64) e
 	chunkSize = max(chunkSize, size/blockblob.MaxBlocks+1)
 
 	var ids []string
-	group, staging := errgroup.WithContext(ctx)
+	group, staging := panics.WithContext(ctx)
 	group.SetLimit(parallelBlocks)
 	for offset := int64(0); offset < size; offset += chunkSize {
 		id := base64.StdEncoding.EncodeToString([]byte(uuid.NewString())) // all ids of a blob must have one length

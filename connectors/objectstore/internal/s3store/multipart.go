@@ -12,10 +12,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	api "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // S3 calls the pieces of a multipart upload parts. Here they are chunks, since a part is a whole object.
@@ -106,7 +106,7 @@ func markRefusal(err error) error {
 func (s *Store) sendChunks(ctx context.Context, u multipart, chunkSize int64) ([]types.CompletedPart, error) {
 	size := u.Content.Size()
 	chunks := make([]types.CompletedPart, (size+chunkSize-1)/chunkSize)
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.WithContext(ctx)
 	group.SetLimit(parallelChunks)
 	for i := range chunks {
 		group.Go(func() (err error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -98,7 +99,7 @@ func (s *queueSource) openQueue(ctx context.Context) (*tableQueue, error) {
 			"a queue has the columns id, payload and locked_until; to read any other table, set cursor_column; "+config.QueryHint)
 	}
 
-	q.background.Go(q.extendClaims)
+	q.background.Go(panics.Supervise(ctx, q.extendClaims))
 	return q, nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -31,7 +32,8 @@ type Log struct {
 	receiver *receiver
 
 	// life ends with Close, or when the server shuts down.
-	life wait.Lifetime
+	life   wait.Lifetime
+	endRun func(bug error)
 	// isWaiting means that the reader has taken all events.
 	isWaiting atomic.Bool
 }
@@ -81,6 +83,7 @@ func (s *Server) newLog(ctx context.Context, serverID uint32, heartbeat time.Dur
 	}
 
 	log := &Log{decoder: decoder{server: s, maps: map[string]*TableMap{}, savepoints: map[string]int{}}, life: wait.NewLifetime()}
+	log.endRun = panics.Supervisor(ctx)
 	log.receiver = newReceiver(log.life, &config)
 	log.syncer = replication.NewBinlogSyncer(config)
 	return log, nil
@@ -103,6 +106,8 @@ func (l *Log) started(streamer *replication.BinlogStreamer, err error) (*Log, er
 // leaveAtShutdown disconnects once the server accepts no more sessions. MariaDB doesn't stop while it is
 // sending an event, and a reader with a blocked output takes none.
 func (l *Log) leaveAtShutdown() {
+	defer panics.Recover(l.endRun)
+
 	for wait.Sleep(l.life, time.Second) == nil {
 		if l.isWaiting.Load() {
 			continue

@@ -12,6 +12,7 @@ import (
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -217,6 +218,7 @@ func (s *Server) probe(ctx context.Context, session dial.Querier, table binlog.N
 
 func (h *Hold) watch(ctx context.Context, table binlog.Name) {
 	defer close(h.watched)
+	defer panics.Recover(h.abort)
 
 	server := h.session.server
 	for range wait.Ticks(ctx, probeInterval) {

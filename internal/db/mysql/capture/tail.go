@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -101,6 +102,12 @@ func (t *Tail) closeSession() {
 func (s *tailSession) read(ctx context.Context, log *Log) {
 	defer close(s.done)
 	defer log.Close()
+	defer panics.Recover(func(bug error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		s.err = bug
+	})
 
 	for s.err == nil {
 		mark, err := log.nextMark(ctx)

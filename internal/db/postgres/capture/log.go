@@ -18,6 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -225,6 +226,8 @@ func appendReport(dst []byte, durable LSN, wantsAnswer bool) []byte {
 
 // keepReporting keeps the connection alive while the reader is busy, and asks where the log ends while the tables are idle.
 func (l *Log) keepReporting() {
+	defer panics.Recover(l.cut)
+
 	waits, since := l.waits.Load(), time.Now()
 	for range wait.Poll(l.life, l.options.ReportPace) {
 		if now := l.waits.Load(); now != waits || now%2 == 0 {
@@ -241,6 +244,7 @@ func (l *Log) keepReporting() {
 }
 
 func (l *Log) keepMonitoring() {
+	defer panics.Recover(l.cut)
 	defer l.monitor.close()
 
 	for wait.Sleep(l.life, monitorPace) == nil {

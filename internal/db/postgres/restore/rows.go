@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // rowSteps copies the rows of unlogged tables and of the configuration tables of extensions.
@@ -69,6 +70,8 @@ func (p *plan) copyRows(ctx context.Context, content *object) error {
 		reader, writer := io.Pipe()
 		read := make(chan error, 1)
 		go func() {
+			defer panics.Recover(func(bug error) { read <- bug; _ = writer.CloseWithError(bug) })
+
 			buffered := bufio.NewWriter(writer)
 			_, err := conn.PgConn().CopyTo(reading, buffered, "COPY (SELECT "+columns+" FROM ONLY "+content.Identity+" "+content.Facts["condition"]+"\n) TO STDOUT")
 			if err == nil {

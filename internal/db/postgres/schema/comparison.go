@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/jackc/pgx/v5"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // Source is the database that is handed over.
@@ -80,7 +80,7 @@ func (s Source) Compare(ctx context.Context, target db.Session, handover db.Hand
 
 // onBothSides does some work in the source and the target at the same time.
 func (c *Comparison) onBothSides(ctx context.Context, operation string, work func(context.Context, *pgx.Conn, **Inventory) error) error {
-	var group errgroup.Group
+	var group panics.Group
 	group.Go(func() error {
 		return c.from.Query(ctx, operation, func(ctx context.Context, conn *pgx.Conn) error { return work(ctx, conn, &c.Source) })
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // loadBuffer is how much goes to the server at a time.
@@ -39,7 +40,7 @@ func (s *session) Load(ctx context.Context, table db.Staged, rows db.Rows) (int6
 	written := make(chan error, 1)
 	go func() {
 		buffered := bufio.NewWriterSize(writer, loadBuffer)
-		err := write(buffered)
+		err := panics.Guard(func() error { return write(buffered) })()
 		if err == nil {
 			err = buffered.Flush()
 		}
