@@ -19,6 +19,7 @@ var otherInterfaces = []string{
 	"cluster.activityLister", "cluster.fieldReporter", "cluster.lagMeter", "cluster.startQueue", "cluster.totalsSaver", // the runner
 	"route.Limited", "route.Stores", // the registry
 	"actors.fenceReader",                                  // only a sync keeps its fence outside the record
+	"actors.finisher",                                     // only the actor of a partition has something to release
 	"actors.separateLog",                                  // only Kafka keeps positions apart from the data of a transaction
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
