@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -116,7 +117,7 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 // runChecks checks the cluster. Without the coordinator, it has only the quorum and what the nodes themselves know.
 func (s *Server) runChecks(ctx context.Context) []Check {
 	var members, states, nodes, storage, stores, ownState, routes []Check
-	var wg sync.WaitGroup
+	var wg panics.WaitGroup // some checks run connectors
 	ownVitals := sync.OnceValue(func() map[string]Vitals { return s.measureSelf(ctx) })
 	wg.Go(func() { ownVitals() })
 	wg.Go(func() { members = s.checkMembers(ctx) })

@@ -5,9 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/panics"
 )
 
 // checkOwnState looks for state of mqb's own that is less durable than the data that it guards. It asks
@@ -23,7 +22,7 @@ func (s *Server) checkOwnState(ctx context.Context) (checks []Check) {
 
 	servers := s.cfg.Catalog.GroupByState(list)
 	found := make([][]Check, len(servers))
-	var inspections errgroup.Group
+	var inspections panics.Group
 	inspections.SetLimit(parallelStores)
 	for i, server := range servers {
 		inspections.Go(func() error {

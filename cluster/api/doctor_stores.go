@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -36,7 +35,7 @@ func (s *Server) checkStores(ctx context.Context) []Check {
 
 	stores := s.cfg.Catalog.GroupByStore(list)
 	checks := make([][]Check, len(stores))
-	var probes errgroup.Group
+	var probes panics.Group
 	probes.SetLimit(parallelStores)
 	for i, store := range stores {
 		probes.Go(func() error {

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -18,7 +17,7 @@ func (s *Server) checkSyncs(ctx context.Context, about map[string]About) []Check
 
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(about)), func(name string) bool { return !about[name].IsSync || !about[name].Enabled })
 	found := make([][]Check, len(names))
-	var reads errgroup.Group
+	var reads panics.Group
 	reads.SetLimit(maxSyncReads)
 	for i, name := range names {
 		reads.Go(func() error {
