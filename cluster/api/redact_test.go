@@ -74,7 +74,7 @@ var shownFields = strings.Fields(`
 	Doubts.Route Doubt.Partition Doubt.Node SyncProgress.Slot SyncTable.Name SyncTable.State Count.Node
 	Group.Name Group.State GroupPartition.Partition
 	Check.Verdict Check.Check Check.Subject Check.Advice
-	Vitals.Node Vitals.Version Vitals.NotReady Vitals.WriteError Vitals.DataDir RoutesFile.Path RoutesFile.Skipped`)
+	Vitals.Node Vitals.Version Vitals.NotReady Vitals.WriteError Vitals.DataDir Panics.Last RoutesFile.Path RoutesFile.Skipped`)
 
 // Hazard: a new field passes the text of a connector on. An older node or a plugin may put a value into any text.
 func TestEachTextIsRedactedOrKnownToHaveNoValues(t *testing.T) {
