@@ -24,13 +24,19 @@ func Holder(mark *lease.Claimed, stores []checkpoint.Store) checkpoint.Store {
 	return stores[at]
 }
 
+// UnclaimedError is an error of the store that a record should leave.
+type UnclaimedError struct{ error }
+
+// Unwrap returns the error of the claim.
+func (e UnclaimedError) Unwrap() error { return e.error }
+
 // Move claims the record in the store that mark names, and copies it to another one. It returns the new
 // mark, which the caller must store. A record that is missing or older than mark is checkpoint.ErrRegressed.
 func Move(ctx context.Context, from, to checkpoint.Store, mark lease.Claimed, req checkpoint.ClaimRequest) (lease.Claimed, error) {
 	req.Floor = &checkpoint.Floor{Store: mark.Store, Epoch: mark.Epoch, Version: mark.Version}
 	claimed, err := checkpoint.Claim(ctx, from, req)
 	if err != nil {
-		return mark, err
+		return mark, UnclaimedError{err}
 	}
 
 	claimed.Record.SinkState = nil // it describes the previous output
@@ -45,7 +51,18 @@ func Move(ctx context.Context, from, to checkpoint.Store, mark lease.Claimed, re
 // maxTries bounds how often a copy is written again because another writer was faster.
 const maxTries = 8
 
-// copyRecord writes the record with one swap, unless the store has one of an epoch after markedEpoch.
+// isBehind reports whether a copy has less progress than a record, although no operator has set it back.
+// A claim raises the epoch of a copy that no run uses afterwards, so the epoch alone doesn't tell.
+func isBehind(there, record checkpoint.Record) bool {
+	if there.Epoch > record.Epoch || there.Series != record.Series || there.WasSet || there.Tombstone {
+		return false
+	}
+
+	order := there.Position.Compare(record.Position)
+	return order < 0 || order == 0 && there.Legs == nil && record.Legs != nil // the legs may be further
+}
+
+// copyRecord writes the record with one swap, unless the store has one of an epoch after markedEpoch that isn't behind.
 // Then the mark was old: somebody has moved the record since, and a run may have committed there.
 func copyRecord(ctx context.Context, to checkpoint.Store, key string, record checkpoint.Record, markedEpoch uint64) (_ checkpoint.Record, err error) {
 	for range maxTries {
@@ -62,7 +79,7 @@ func copyRecord(ctx context.Context, to checkpoint.Store, key string, record che
 			return record, err
 		case there.ClusterUID != record.ClusterUID:
 			return record, fmt.Errorf("%w cluster (%s)", checkpoint.ErrForeign, there.ClusterUID)
-		case there.Epoch > markedEpoch:
+		case there.Epoch > markedEpoch && !isBehind(there, record):
 			return there, nil
 		}
 

@@ -76,3 +76,35 @@ func TestALostRecordIsNotMoved(t *testing.T) {
 		t.Errorf("the other store got a record: %v", err)
 	}
 }
+
+// A second mover has claimed the old copy after the first one was done, so that copy has the highest epoch.
+func TestAMoveBackReplacesAnOldCopyThatWasClaimedLater(t *testing.T) {
+	single, shared := memory.New(), memory.New()
+	first := run(t, single, 1, "10")
+	wantMove(t, single, shared, first, 2, "10")
+
+	// Only the legs have advanced.
+	held, _ := shared.Load(t.Context(), "k")
+	next := held
+	next.Legs = []checkpoint.Leg{{}}
+	if _, err := checkpoint.Commit(t.Context(), shared, "k", held, next); err != nil {
+		t.Fatal(err)
+	}
+
+	wantMove(t, single, shared, first, 3, "10")
+	wantMove(t, shared, single, lease.Claimed{Store: shared.Identity(), Epoch: 2}, 4, "10")
+	if moved, _ := single.Load(t.Context(), "k"); moved.Legs == nil {
+		t.Errorf("the old copy has stayed: %+v", moved)
+	}
+}
+
+// 0.3.0 claims an empty record in the other store, and then fills it.
+func TestAMoveReplacesTheEmptyRecordOfAnInterruptedOne(t *testing.T) {
+	from, to := memory.New(), memory.New()
+	mark := run(t, from, 1, "10")
+	if _, err := checkpoint.Claim(t.Context(), to, request(2)); err != nil {
+		t.Fatal(err)
+	}
+
+	wantMove(t, from, to, mark, 3, "10")
+}
