@@ -111,6 +111,10 @@ func (c *Catalog) moveRetired(ctx context.Context, entry Entry, old, def definit
 // moveOutOf moves those of the records that the output of single has.
 func (c *Catalog) moveOutOf(ctx context.Context, entry Entry, single *route.Spec, to checkpoint.Store, unmoved []claim) (warning string, _ error) {
 	const stops = "; such a partition stops if it returns"
+	mayStay := func() string {
+		return ", and may have the positions of " + wording.Count(len(unmoved), "retired partition") + stops + " (to fetch them, add the output again and remove it)"
+	}
+
 	opening, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -118,8 +122,7 @@ func (c *Catalog) moveOutOf(ctx context.Context, entry Entry, single *route.Spec
 	from, closeStore, err := c.cfg.OpenStore(opening, single)
 	timeout.Stop()
 	if err != nil {
-		return "doesn't answer, and may have the positions of " + wording.Count(len(unmoved), "retired partition") + stops +
-			" (to fetch them, add the output again and remove it)", ctx.Err()
+		return "doesn't answer" + mayStay(), ctx.Err()
 	}
 
 	defer func() { _ = closeStore() }()
@@ -139,7 +142,9 @@ func (c *Catalog) moveOutOf(ctx context.Context, entry Entry, single *route.Spec
 
 		return err
 	})
-	if err != nil {
+	if errors.As(err, new(recordmove.UnclaimedError)) && !errors.Is(err, checkpoint.ErrFenced) {
+		return "refuses a write" + mayStay(), ctx.Err() // a broken output must not prevent its own removal
+	} else if err != nil {
 		return "", fmt.Errorf("route %s: move the positions of retired partitions: %w (apply again to continue)", entry.Name, err)
 	}
 

@@ -170,3 +170,20 @@ func TestPositionsCanBeFetchedFromAnOutputThatWasDownAtItsRemoval(t *testing.T) 
 		m.wantRows("new", 3, false)
 	})
 }
+
+func TestAnOutputThatRefusesWritesCanBeRemoved(t *testing.T) {
+	inMove(t, ", delete: true", func(m *move) {
+		m.writeTo("old", "new")
+		db := m.open("old")
+		defer db.Close()
+
+		_, err := db.ExecContext(m.t.Context(), "CREATE TRIGGER frozen BEFORE UPDATE ON mqb_checkpoints BEGIN SELECT RAISE(ABORT, 'read-only'); END")
+		m.must(err)
+		if warnings := m.writeTo("new"); !strings.Contains(warnings, "add the output again and remove it") {
+			m.t.Errorf("warnings: %s", warnings)
+		}
+
+		m.addLines(0, 3)
+		m.wantRows("new", 0, true)
+	})
+}
