@@ -45,7 +45,8 @@ func (c *deferredCommitter) commitWritten(ctx context.Context, batch *message.Ba
 
 	if more := int64(end) - c.committedRows; more > 0 && batch.Positions != nil && len(*c.batchLetters) == 0 {
 		c.written.add(tally{read: more, rows: more})
-		c.end, c.committedRows = batch.PositionAfter(end-1), int64(end)
+		c.advance(batch.PositionAfter(end - 1))
+		c.committedRows = int64(end)
 	}
 
 	return c.commit(ctx)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/displaced"
+	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/message"
 )
@@ -108,6 +110,44 @@ func TestAFollowerIsNotRepeatedWhileAnotherKeyWaits(t *testing.T) {
 
 		if want := []string{"b2", "b1", "b2", "a1"}; err != nil || !slices.Equal(writer.written, want) {
 			t.Errorf("written %v, %v", writer.written, err)
+		}
+	})
+}
+
+// swappingWriter displaces a row with record 1, and writes that row with record 2.
+type swappingWriter struct {
+	quotaWriter
+	rows *displaced.Rows
+}
+
+func (s *swappingWriter) Write(ctx context.Context, b *message.Batch, i, j int) error {
+	switch b.Msg(i).Ordinal {
+	case 0:
+		s.rows.Put("t", 1, []byte("key"), nil)
+	case 2:
+		_, _, _ = s.rows.Take("t", 1, []byte("key"))
+	}
+
+	return s.quotaWriter.Write(ctx, b, i, j)
+}
+
+// A bad record keeps the position before the second batch, so the next run gets the displaced row's change again.
+func TestAWaitForABusyServiceCommitsTheDisplacedRowsOfItsPosition(t *testing.T) {
+	t.Parallel()
+	bubbleOf(t, func(t *testing.T, w *world) {
+		l, rows := w.claim(plain), displaced.Load("out", nil)
+		l.dlq(&dlqWriter{})
+		removal.SetDisplaced(&l.cfg.Claim.Removals, rows)
+		l.cfg.Writer = &swappingWriter{quotaWriter{plainWriter: plainWriter{w}}, rows}
+		l.cfg.Middlewares = [][]connectors.Middleware{{refusing(func(n int64) bool { return n == 5 })}}
+
+		ctx, kill := context.WithTimeout(t.Context(), 30*time.Minute)
+		defer kill()
+
+		_, _ = l.run(ctx, &scriptedReader{steps: slices.Concat(reads(0, 2, 2).steps, reads(2, 20, 100).steps)})
+		w.at(2)
+		if displaced.Load("out", w.record().Displaced).IsEmpty() {
+			t.Error("the record has no displaced row")
 		}
 	})
 }

@@ -27,6 +27,7 @@ type deferredCommitter struct {
 	bulkWriter     connectors.BulkWriter     // nil unless it decides bufferRows
 	record         checkpointState
 	end            message.Position
+	displaced      []byte // the displaced rows at end
 	// commitInterval is the time between two commits.
 	commitInterval time.Duration
 	// written counts records that are written but not yet committed. deadLetters are the dead letters among them.
@@ -126,7 +127,7 @@ func (c *deferredCommitter) writeBatch(ctx context.Context, batch *message.Batch
 
 	c.written.add(counts)
 	c.deadLetters.add(letters)
-	c.end = batch.End
+	c.advance(batch.End)
 	if stop != nil {
 		if err := c.commit(ctx); err != nil {
 			return err
@@ -298,6 +299,11 @@ func (c *deferredCommitter) flush(ctx context.Context) error {
 	return c.commit(ctx)
 }
 
+// advance notes that everything before end is written, and nothing after it.
+func (c *deferredCommitter) advance(end message.Position) {
+	c.end, c.displaced = end, removal.Displaced(c.out.Claim.Removals).Encode()
+}
+
 // commit writes the dead letters and moves the position past everything written.
 func (c *deferredCommitter) commit(ctx context.Context) error {
 	c.commitAt = time.Time{}
@@ -322,7 +328,7 @@ func (c *deferredCommitter) commit(ctx context.Context) error {
 
 	next := c.record.stored
 	next.Position, next.Verdicts = c.end, c.record.verdictsAfter(c.end)
-	next.Displaced = removal.Displaced(c.out.Claim.Removals).Encode()
+	next.Displaced = c.displaced
 	if state != nil {
 		next.SinkState = state
 	}
