@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"sync"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -29,6 +30,7 @@ type applier struct {
 	// expectsExisting: documents are not inserted on trial, because an existing one ends the transaction.
 	expectsExisting bool
 	displaced       *displaced.Rows
+	rivals          *sync.Map // see firstRival; nil in a transaction
 	// warnOfPart reports that a document was stored without its unchanged fields.
 	warnOfPart func()
 

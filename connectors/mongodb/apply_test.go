@@ -3,6 +3,8 @@
 package mongodb_test
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -363,4 +365,35 @@ func TestAKeyThatChangesToAnEqualValueKeepsItsDocument(t *testing.T) {
 		out.mustWrite(changesOf(table, "insert 1.0 a A", "update 1.00 b - 1.0"))
 		out.expect(`{"_id":{"$numberDecimal":"1.00"},"v":"b","big":"A"}`, "id")
 	})
+}
+
+// The first attempt overwrites the second row's document, which only the writer still has.
+func TestASwapKeepsUnchangedValuesIfItsWriteIsRetried(t *testing.T) {
+	t.Parallel()
+	server, table := harness.SecuredMongo(t), ordersTable("id")
+	db, front := server.NewDatabase(t), harness.NewProxy(t, server.Addr)
+	url := server.UserURL(t, db, map[string][]string{"c": {"find", "insert", "update", "remove"}})
+	url = strings.NewReplacer("replicaSet=rs0&", "directConnection=true&", server.Addr, front.Addr).Replace(url)
+
+	sink := newSink(t, url, db, "format: raw, id_field: id")
+	out := &target{t: t, coll: db.Collection("c"), sink: sink, writer: openWriter(t, sink, newClaim(connectors.LegOut))}
+	table.FullBefore = true
+	out.mustWrite(changesOf(table, "read 1 a A", "read 2 b B"))
+
+	deleting, release := front.Hold(func(chunk []byte) bool { return bytes.Contains(chunk, []byte("deletes")) })
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		<-deleting
+		cancel()
+	}()
+
+	swap := changesOf(table, "update 2 a - 1", "update 1 b - 2")
+	if err := out.writer.(connectors.PlainWriter).Write(ctx, swap, 0, 2); err == nil {
+		t.Fatal("the first attempt has succeeded")
+	}
+
+	front.Sever()
+	release()
+	out.mustWrite(swap)
+	out.expect(`{"id":1,"v":"b","big":"B"} {"id":2,"v":"a","big":"A"}`, "_id")
 }

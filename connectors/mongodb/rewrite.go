@@ -10,6 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/displaced"
 )
 
 // rewrite applies a row of actionRewrite.
@@ -48,7 +49,7 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 	// Without transactions, a missing old document may mean that this repeats a move which has displaced another one.
 	hasMoved := base != nil || wasDisplaced || moves && !a.inTransaction
 	if isRival && hasMoved && edit.maySwap && edit.transaction != 0 {
-		a.displaced.Put(a.coll.Name(), edit.transaction, filter, present)
+		a.displaced.Put(a.coll.Name(), edit.transaction, filter, a.firstRival(row, present))
 	}
 
 	// In a repeat, the document was moved before, and another row may have its old key now.
@@ -75,6 +76,25 @@ func (a *applier) rewrite(ctx context.Context, row int) error {
 	}
 
 	return a.move(ctx, row, doc, isSame)
+}
+
+// rivalKey names a change in all attempts at its write.
+type rivalKey struct {
+	message     int
+	transaction displaced.Transaction
+	filter      string
+}
+
+// firstRival returns the document that had the new key of a row in the first attempt. That attempt may have
+// overwritten it, so that present is the row's own document.
+func (a *applier) firstRival(row int, present bson.Raw) any {
+	if a.inTransaction {
+		return present
+	}
+
+	change := &a.docs.rows[row]
+	first, _ := a.rivals.LoadOrStore(rivalKey{change.message, change.edit.transaction, string(a.docs.filter(row))}, present)
+	return first
 }
 
 func (a *applier) isMarked(doc bson.Raw) bool {

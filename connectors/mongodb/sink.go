@@ -133,6 +133,7 @@ type writer struct {
 	gate      func() error
 	spare     sync.Pool // of *workspace
 	displaced *displaced.Rows
+	rivals    sync.Map // of the write that is being attempted
 
 	life wait.Lifetime
 }
@@ -183,7 +184,7 @@ func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *mes
 	}
 
 	hook.At("keyed.before-send")
-	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: w.displaced, warnOfPart: w.encoder.warnOfPart}
+	a := applier{sink: w.sink, coll: w.coll, docs: &docs.documents, displaced: w.displaced, rivals: &w.rivals, warnOfPart: w.encoder.warnOfPart}
 	restoreDisplaced := w.displaced.Save()
 	err = a.apply(ctx, docs.all())
 	hook.At("keyed.answered")
@@ -191,6 +192,11 @@ func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *mes
 		restoreDisplaced() // the next attempt begins with the same message
 		return nil, w.sink.wrapError("write to "+w.coll.Name(), err)
 	}
+
+	w.rivals.Range(func(key, _ any) bool {
+		w.rivals.Delete(key) // Clear would allocate for each write
+		return true
+	})
 
 	for _, row := range a.refused.Rows {
 		refused.Add(docs.rows[row.Index].message, row.Err)
