@@ -37,7 +37,8 @@ type readAhead struct {
 	cancel     context.CancelFunc
 	ctx        context.Context
 	workers    sync.WaitGroup
-	lease      message.Lease // for the workers' own buffers
+	panicked   atomic.Pointer[error] // outside of a job
+	lease      message.Lease         // for the workers' own buffers
 
 	mu       sync.Mutex // held while a block is cut, to keep the order
 	offset   int64      // where the next block begins
@@ -111,7 +112,7 @@ func newReadAhead(life context.Context, r *Reader, d blockDecoder) *readAhead {
 
 func (a *readAhead) runWorker() {
 	defer a.workers.Done()
-	defer panics.Recover(panics.Supervisor(a.ctx))
+	defer panics.Recover(func(bug error) { a.panicked.Store(&bug) })
 
 	var own []byte
 	for {
@@ -221,6 +222,10 @@ func (r *Reader) takeReadAhead(ctx context.Context) (*message.Batch, error) {
 			}
 
 			if !ok {
+				if bug := r.ahead.running.panicked.Load(); bug != nil {
+					panics.Continue(*bug)
+				}
+
 				r.stopReadAhead()
 				return nil, nil
 			}
