@@ -221,7 +221,8 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 		case mark.Store != store:
 			why = append(why, fmt.Sprintf("the position was last kept in %s, the route keeps it in %s", mark.Store, store))
 			if !cl.exists {
-				return refuse(why[len(why)-1]+", which has no record", "mqbctl checkpoint reset, or apply the store it was in")
+				return refuse(why[len(why)-1]+", which has no record",
+					"add that store or output again, or read only this partition again with mqbctl checkpoint reset "+entry.Name+" --partition "+cl.Partition)
 			}
 
 			then = append(then, "forgets the record in "+mark.Store)

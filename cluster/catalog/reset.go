@@ -227,6 +227,10 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	reset, err := recordsOf(entry, all, partition)
+	if errors.Is(err, ErrNotFound) {
+		reset, err = c.recreateRecord(ctx, store, entry, partition)
+	}
+
 	if err != nil {
 		return nil, err
 	}
@@ -261,6 +265,33 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	return reset, c.restartPartition(ctx, entry.Name, partition)
+}
+
+// recreateRecord gives an empty record to a partition that has lost its own, or has left it in another store.
+// It returns the records of the partition.
+func (c *Catalog) recreateRecord(ctx context.Context, store checkpoint.Store, entry Entry, partition string) ([]Checkpoint, error) {
+	uid, err := c.clusterUID(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	claims, err := c.listClaims(ctx, store, entry)
+	for _, cl := range claims {
+		if cl.Partition == partition && cl.Leg == route.LegOut && !cl.exists {
+			err = c.adoptRecord(ctx, store, entry, uid, cl)
+		}
+	}
+
+	if err != nil {
+		return nil, err
+	}
+
+	all, err := c.listRecords(ctx, store, entry.Route.UID)
+	if err != nil {
+		return nil, err
+	}
+
+	return recordsOf(entry, all, partition)
 }
 
 // recordsOf returns the records of one partition.

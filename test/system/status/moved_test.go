@@ -187,3 +187,25 @@ func TestAnOutputThatRefusesWritesCanBeRemoved(t *testing.T) {
 		m.wantRows("new", 0, true)
 	})
 }
+
+func TestAPartitionWhosePositionIsGoneCanBeResetAlone(t *testing.T) {
+	inMove(t, "", func(m *move) {
+		away := filepath.Join(m.databases, "away")
+		m.must(os.Rename(m.path(0), away))
+		m.pass(20 * time.Second)
+		m.writeTo("old", "new")
+		m.must(os.RemoveAll(filepath.Dir(m.database("old"))))
+		m.writeTo("new")
+		m.must(os.Rename(away, m.path(0)))
+		m.wantRows("new", 0, true)
+
+		partition := "a/" + filepath.Base(m.path(0))
+		if _, err := m.catalog.Adopt(m.t.Context(), "r", catalog.AdoptOptions{}); err == nil || !strings.Contains(err.Error(), "--partition "+partition) {
+			m.t.Errorf("adopt: %v", err)
+		}
+
+		_, err := m.catalog.Reset(m.t.Context(), "r", partition)
+		m.must(err)
+		m.wantRows("new", 1, false)
+	})
+}
