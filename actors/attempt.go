@@ -24,6 +24,7 @@ import (
 	"github.com/mqbridge/mqb/internal/outage"
 	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rewind"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -354,14 +355,16 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	hook.At("run.claimed")
-	if err := a.openWriters(opening, rt, legs, &claim); err != nil {
+	delaying, cuts := rewind.Delay(opening)
+	if err := a.openWriters(delaying, rt, legs, &claim); err != nil {
 		return cause.At(cause.Output, err)
 	}
 
 	hasPromise := slices.ContainsFunc(legs, func(leg *openLeg) bool { return len(leg.claim.Record.Intents) > 0 })
 	if c.finishOnly && !hasPromise || !c.until.IsZero() && claim.Record.Position.Compare(c.until) >= 0 {
-		out.promisesKept = true
-		return nil
+		err := cuts.Run()
+		out.promisesKept = err == nil
+		return cause.At(cause.Output, err)
 	}
 
 	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
@@ -370,7 +373,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 		return err
 	}
 
-	if err := a.openRun(opening, rt, legs, &run); err != nil {
+	if err := a.openRun(opening, rt, legs, &run, cuts); err != nil {
 		return err
 	}
 
@@ -385,7 +388,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 // openRun adds the middlewares, the outputs and the reader to a run. After an error, the caller
 // still closes the legs.
-func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run *pipeline.Config) (err error) {
+func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run *pipeline.Config, cuts *rewind.Queue) (err error) {
 	if t, ok := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type); ok {
 		source := t.Source(rt.spec.Input.Config)
 		run.Unpositioned = source.Resume != route.ResumeAtPosition
@@ -409,6 +412,13 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		run.Output.Close()
 		closeChains(run.Middlewares)
 		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))
+	}
+
+	if err := cuts.Run(); err != nil {
+		_ = run.Reader.Close()
+		run.Output.Close()
+		closeChains(run.Middlewares)
+		return cause.At(cause.Output, err)
 	}
 
 	if _, ok := connectors.As[connectors.CheckpointedReader](run.Reader); ok {
@@ -469,10 +479,24 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 	return nil
 }
 
+// loadDisplaced gives the writer the rows that were waiting for a new key at the position.
+func (l *openLeg) loadDisplaced() {
+	rows := displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
+	removal.SetDisplaced(&l.claim.Removals, rows)
+
+	// A taken key is normal among deleted rows that stay, and a new copy would destroy those.
+	if output, ok := l.Endpoint.Config.(route.DeleteIgnorer); ok && output.IgnoresDeletes() {
+		for _, table := range rows.ForgetOverflows() {
+			l.claim.Log.Warn("the route restarted while one transaction moved thousands of rows to taken keys, so a row that swapped its key may be lost "+
+				"(if rows swapped keys, compare the table with its source)", "table", table)
+		}
+	}
+}
+
 // openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
 func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
-	removal.SetDisplaced(&l.claim.Removals, displaced.Load(l.claim.Leg, l.claim.Record.Displaced))
+	l.loadDisplaced()
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
 		return err

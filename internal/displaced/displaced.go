@@ -6,8 +6,10 @@
 package displaced
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"hash/crc64"
 	"maps"
 	"slices"
@@ -19,8 +21,7 @@ import (
 // maxStoredKeys keeps a checkpoint record small.
 const maxStoredKeys = 2000
 
-var errTooMany = fault.Permanent(errors.New("the route restarted while one transaction swapped the keys of thousands of rows, so it can't tell which rows have moved"),
-	"empty the output's table, and copy it again: set consume: capture_all, and run mqbctl checkpoint reset")
+var errTooMany = errors.New("the route restarted while one transaction swapped the keys of thousands of rows, so it can't tell which rows have moved")
 
 var hashTable = crc64.MakeTable(crc64.ECMA)
 
@@ -72,6 +73,22 @@ func Load(leg string, stored []byte) *Rows {
 	}
 
 	return &Rows{leg: leg, present: loaded, committed: loaded.clone()}
+}
+
+// ForgetOverflows follows Load. It gives up the tables that had too many keys, so that Take doesn't fail, and returns their names.
+func (r *Rows) ForgetOverflows() (names []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for name, t := range r.present {
+		if t.lacksKeys {
+			names = append(names, name)
+			delete(r.present, name)
+			delete(r.committed, name)
+		}
+	}
+
+	return names
 }
 
 // Of returns r if it belongs to the leg. A dlq or a request has a copy of the output's claim, and gets rows of its own. r may be nil.
@@ -162,7 +179,8 @@ func (r *Rows) Take(name string, transaction Transaction, key []byte) (row any, 
 	if from == nil {
 		return nil, false, nil
 	} else if from.lacksKeys {
-		return nil, false, errTooMany
+		return nil, false, fault.Permanent(fmt.Errorf("%s: %w", cmp.Or(name, "the output"), errTooMany),
+			"empty that table, and copy it again: set consume: capture_all, and run mqbctl checkpoint reset")
 	}
 
 	at := hash(key)

@@ -121,6 +121,30 @@ func TestASwapSurvivesIfMongoDBGetsItsFirstChangeAgain(t *testing.T) {
 	}
 }
 
+// No rows swap keys, but thousands take those of deleted rows that the output keeps.
+func TestKeptRowsDoNotStopARouteThatRestartsAmongManyMoves(t *testing.T) {
+	h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
+	database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
+	t.Cleanup(func() { database.drop(t, h.name) })
+	database.execute(t, "INSERT INTO "+h.name+" SELECT n, n, '' FROM generate_series(1, 4400) n")
+
+	input, _ := h.input(t, h.name)
+	output, read := swapTarget(sqliteSystem, "")(t, h.name+"_copy")
+	output["sqlx"].(settings)["on_delete"] = "ignore"
+	clusters := []*localCluster{newLocalCluster(t, settings{h.name: settings{"input": input, "output": output, "exit_on_empty": true, "max_record_bytes": 2000}})}
+	runClusters(t, clusters)
+
+	database.execute(t, "DELETE FROM "+h.name+" WHERE id <= 2200", "UPDATE "+h.name+" SET id = id - 2200, note = repeat('x', 3000 * (qty / 4400))")
+	if report := runClusters(t, clusters); len(read()) != 2201 {
+		t.Fatalf("the first run has left %d rows, after %v", len(read()), report.failures)
+	}
+
+	clusters[0].apply(t, settings{h.name: settings{"input": input, "output": output, "exit_on_empty": true}})
+	if report := runClusters(t, clusters); len(read()) != 2200 || len(report.failures) > 0 {
+		t.Errorf("got %d rows, after %v", len(read()), report.failures)
+	}
+}
+
 // interruptChanges applies a transaction in two runs. Its second change is too large for the first one.
 func interruptChanges(t *testing.T, open openSwapTarget, changes, want string, first, second func(output settings) settings) {
 	t.Helper()

@@ -317,6 +317,10 @@ func (topic) Identify(context.Context, connectors.Partition, string) (string, er
 }
 
 func (t topic) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
+	if err := t.w.fail("open input"); err != nil {
+		return nil, err
+	}
+
 	next, _ := claim.Record.Position.Number()
 	return &reader{w: t.w, next: next, pool: message.NewPool(claim.Budget, 1<<10)}, nil
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/rewind"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
@@ -134,7 +135,7 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 		}
 
 		// The file of replays outlasts a reset of the route, and mqbctl and nodes share it.
-		err = w.restoreFile(state, own, spec.ExistingParts == "skip" || letter.IsReplay(claim.Partition))
+		err = w.restoreFile(ctx, state, own, spec.ExistingParts == "skip" || letter.IsReplay(claim.Partition))
 	}
 
 	if err == nil {
@@ -265,7 +266,7 @@ func (s *appendState) describesFile(stat unix.Stat_t) bool {
 
 // restoreFile claims the locked file and cuts it to its committed length. It cuts nothing before it
 // is certain that this is the file of the record.
-func (w *Appender) restoreFile(state *appendState, own ownership, skip bool) error {
+func (w *Appender) restoreFile(ctx context.Context, state *appendState, own ownership, skip bool) error {
 	st, err := w.file.Stat()
 	if err != nil {
 		return w.wrapError("stat", err)
@@ -303,20 +304,27 @@ func (w *Appender) restoreFile(state *appendState, own ownership, skip bool) err
 	}
 
 	if size > state.Length {
-		if w.claim.Log != nil {
-			w.claim.Log.Info("cut off uncommitted bytes of the output file", "file", w.path, "bytes", size-state.Length)
+		if err := rewind.Do(ctx, func() error { return w.cut(size, state.Length) }); err != nil {
+			return err
 		}
-
-		if err := w.file.Truncate(state.Length); err != nil {
-			return w.wrapError("cut", err)
-		}
-
-		w.dirty = true
-		hook.At("append.cut")
 	}
 
 	w.length, w.writtenBack, w.unterminated = state.Length, state.Length, state.Unterminated
 	return w.readColumns(state.Columns)
+}
+
+func (w *Appender) cut(size, committed int64) error {
+	if w.claim.Log != nil {
+		w.claim.Log.Info("cut off uncommitted bytes of the output file", "file", w.path, "bytes", size-committed)
+	}
+
+	if err := w.file.Truncate(committed); err != nil {
+		return w.wrapError("cut", err)
+	}
+
+	w.dirty = true
+	hook.At("append.cut")
+	return nil
 }
 
 // inspectFile reads a file that no run of this series has written to. If the file ends inside a

@@ -1,0 +1,61 @@
+// Package rewind delays an output's return to its committed state until the input has opened.
+//
+// An output discards what it has after the position, because the input will send that again. But the position may
+// come from a restored store, and the input may no longer have those records. Then the output has the only copy.
+package rewind
+
+import (
+	"context"
+	"sync"
+)
+
+// Queue has the cuts that the outputs of one run have delayed.
+type Queue struct {
+	mu     sync.Mutex
+	cuts   []func() error
+	hasRun bool
+}
+
+type queueKey struct{}
+
+// Delay returns the context in which to open outputs. Call Run before the first write.
+func Delay(ctx context.Context) (context.Context, *Queue) {
+	q := new(Queue)
+	return context.WithValue(ctx, queueKey{}, q), q
+}
+
+// Do adds cut to the queue of ctx. Without a queue that still waits, it calls cut at once.
+func Do(ctx context.Context, cut func() error) error {
+	if q, ok := ctx.Value(queueKey{}).(*Queue); ok && q.add(cut) {
+		return nil
+	}
+
+	return cut()
+}
+
+func (q *Queue) add(cut func() error) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if !q.hasRun {
+		q.cuts = append(q.cuts, cut)
+	}
+
+	return !q.hasRun
+}
+
+// Run makes the cuts, and stops at the first error.
+func (q *Queue) Run() error {
+	q.mu.Lock()
+	cuts := q.cuts
+	q.cuts, q.hasRun = nil, true
+	q.mu.Unlock()
+
+	for _, cut := range cuts {
+		if err := cut(); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
