@@ -55,7 +55,7 @@ var _ route.LoopDetector = (*Config)(nil)
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "It needs ClickHouse 23.8 or later. Values arrive [exactly](../../../guides/databases.md#keep-values-exact), or their record fails. An insert has up to about 16,384 rows if the input has a backlog; the middleware `buffer` or a lower `batch_size` sets another size. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges them: with `required_delivery: effectively-once`, the route checks the table at each start. It also [applies the changes of a database](../../../guides/clickhouse.md). In other tables, each change becomes one new row.\n\n" +
+	return "It needs ClickHouse 23.8 or later. Values arrive [exactly](../../../guides/databases.md#keep-values-exact), or their record fails. An insert has up to about 16,384 rows if the input has a backlog; the middleware `buffer` or a lower `batch_size` sets another size. Each insert has an `insert_deduplication_token`, so a retry after a lost reply changes nothing if the table keeps tokens: replicated tables do, others need `non_replicated_deduplication_window`. The user's profile must leave deduplication on. A crash may change the batch boundaries, which repeats rows. A ReplacingMergeTree merges them: with `required_delivery: effectively-once`, the route checks the table at each start. It also [applies the changes of a database](../../../guides/clickhouse.md). In other tables, each change becomes one new row.\n\n" +
 		"The check repeats every 10 seconds, with `SHOW CREATE TABLE`. For a `Distributed` table, the user must also see the table behind it, and inserts wait " +
 		"for the shards. A version that doesn't come from `mqb.version` must rise with each update. If a column gets the operation, such as " +
 		"`${metadata:postgres.operation}`, deletes need no `is_deleted`."
@@ -130,7 +130,7 @@ func Type() connectors.Type {
 		},
 		Manual: connectors.Manual{Guide: "clickhouse.md", TestedAgainst: tested.ClickHouse},
 		NewSource: func(config any, site connectors.Site) (connectors.Source, error) {
-			client, err := newClient(config.(*Config), site.Spec, pageTimeout)
+			client, err := newClient(config.(*Config), site.Spec, pageTimeout, clickhouse.ReadSafeguards())
 			if err != nil {
 				return nil, err
 			}

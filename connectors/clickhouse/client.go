@@ -32,7 +32,7 @@ const (
 	pageTimeout   = time.Hour
 )
 
-func newClient(c *Config, spec *route.Spec, timeout time.Duration) (*client, error) {
+func newClient(c *Config, spec *route.Spec, timeout time.Duration, safeguards ...clickhouse.Safeguards) (*client, error) {
 	fail := func(err error) (*client, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: clickhouse: %w", spec.Name, err), "")
 	}
@@ -59,15 +59,18 @@ func newClient(c *Config, spec *route.Spec, timeout time.Duration) (*client, err
 	}
 
 	connections.DisableCompression = c.Compression == "none" // net/http decompresses the answers
-	return &client{config: c, spec: spec, Client: clickhouse.Client{
+	base := clickhouse.Client{
 		Transport: connections.Transport, Address: target.String(), User: user, Password: password, Database: c.Database,
 		IsGzip: c.Compression == "gzip", Timeout: cmp.Or(c.RequestTimeout, timeout),
-	}}, nil
+	}
+
+	// A run sends the same safeguards, and warns in the route's log if the server refuses one.
+	return &client{Client: *base.Guarded(slog.New(slog.DiscardHandler), safeguards...), config: c, spec: spec}, nil
 }
 
-// guarded returns the client of one run, which adds safeguards to its requests.
-func (c *client) guarded(settings clickhouse.Safeguards, log *slog.Logger) *client {
-	return &client{Client: *c.Guarded(settings, log), config: c.config, spec: c.spec}
+// through returns a copy that sends its requests through another client.
+func (c *client) through(other *clickhouse.Client) *client {
+	return &client{Client: *other, config: c.config, spec: c.spec}
 }
 
 // Close implements connectors.Source and connectors.Sink.
@@ -147,7 +150,7 @@ func (c *client) wrapError(operation string, err error) error {
 	// Behind a balancer, a new connection may lead to a replica that is not read-only.
 	c.Transport.CloseIdleConnections()
 
-	if remedy := remedies[server.Code]; remedy != "" {
+	if remedy := cmp.Or(clickhouse.Remedy(err), remedies[server.Code]); remedy != "" {
 		err = fmt.Errorf("%w (%s)", err, remedy)
 	}
 

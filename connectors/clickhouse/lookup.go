@@ -33,7 +33,7 @@ func (c *client) newFinder(claim connectors.Claim) (connectors.Writer, error) {
 		return nil, connectors.Permanent(c.wrapError("lookup_query", err), "")
 	}
 
-	return &finder{client: c, statement: statement, keyed: newKeyedQuery(statement), identity: claim.Identity(), life: wait.NewLifetime()}, nil
+	return &finder{client: c.through(c.Unguarded()), statement: statement, keyed: newKeyedQuery(statement), identity: claim.Identity(), life: wait.NewLifetime()}, nil
 }
 
 // Close implements connectors.Writer.

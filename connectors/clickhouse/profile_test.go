@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -27,11 +28,13 @@ type profileFront struct {
 	lastInsert atomic.Pointer[url.Values]
 }
 
-// newProfileFront answers with refusal, which has a code and a text, if a request changes wait_for_async_insert.
+var settingName = regexp.MustCompile(`[a-z]+_\w+`)
+
+// newProfileFront answers with refusal, which has a code and a text, if a request has the setting that the text names.
 func newProfileFront(t *testing.T, server *harness.ClickHouseServer, profile, refusal string) *profileFront {
 	f, forward := new(profileFront), httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: server.Addr})
 	f.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if code, text, ok := strings.Cut(refusal, " "); ok && r.URL.Query().Has("wait_for_async_insert") {
+		if code, text, ok := strings.Cut(refusal, " "); ok && r.URL.Query().Has(settingName.FindString(text)) {
 			w.Header().Set("X-ClickHouse-Exception-Code", code)
 			http.Error(w, "Code: "+code+". DB::Exception: "+text, http.StatusInternalServerError)
 			return
@@ -101,7 +104,7 @@ func TestAProfileCannotMakeAnInputSkipRows(t *testing.T) {
 
 	for profile, want := range map[string]string{
 		"max_block_size=10&max_result_rows=50&result_overflow_mode=break":               `{"id":1}`,
-		"max_block_size=10&max_threads=1&max_rows_to_read=200&read_overflow_mode=break": "TOO_MANY_ROWS",
+		"max_block_size=10&max_threads=1&max_rows_to_read=200&read_overflow_mode=break": "profile or in the url, for example with ?max_rows_to_read=0",
 		"max_block_size=10&max_threads=1&max_rows_to_sort=200&sort_overflow_mode=break": "TOO_MANY_ROWS",
 		"offset=5": `{"id":1}`,
 	} {
@@ -117,6 +120,92 @@ func TestAProfileCannotMakeAnInputSkipRows(t *testing.T) {
 	}
 }
 
+func TestAnInputSaysWhatARefusedFormatNeeds(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	table := server.NewTable(t, "(id Int64, ratio Float64) ENGINE = MergeTree ORDER BY id")
+	server.Query(t, "INSERT INTO "+table+" VALUES (1, nan)")
+
+	for refusal, want := range map[string]string{
+		"164 Cannot modify 'output_format_json_quote_denormals' setting in readonly mode": "denormals = 1 to keep values exact; set it in the user's profile, or give the user readonly = 2",
+		"452 Setting output_format_json_quote_denormals should not be changed":            "or let the user change it",
+		"164 Cannot modify 'timeout_overflow_mode' setting in readonly mode":              `{"id":1,"ratio":"nan"}`,
+	} {
+		text := fmt.Sprintf("input: {clickhouse: {url: %q, table: %s, cursor_column: id}}\noutput: {null: {}}", newProfileFront(t, server, "", refusal).URL, table)
+		spec, err := route.DecodeRoute("orders", text, builtin.Registry())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got := readFirst(t, spec); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", refusal, got, want)
+		}
+	}
+}
+
+func TestAProfileCannotCutAWriteShort(t *testing.T) {
+	t.Parallel()
+	const (
+		plain   = "(id Int64) ENGINE = MergeTree ORDER BY id"
+		slow    = "(id Int64, slow UInt8 MATERIALIZED sleepEachRow(0.6)) ENGINE = MergeTree ORDER BY id"
+		instant = "timeout_overflow_mode=break&max_execution_time=0.000001"
+	)
+
+	server := harness.ClickHouse(t)
+	for name, test := range map[string]struct{ profile, query, definition, want string }{
+		"the insert":           {profile: "timeout_overflow_mode=break&max_execution_time=1", definition: slow, want: "?max_execution_time=0"},
+		"the look at a table":  {profile: instant, definition: plain, want: "?max_execution_time=0"},
+		"nor can the URL hide": {query: "/?" + instant, definition: plain, want: "list of columns is empty"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := writeTwoRows(t, newProfileFront(t, server, test.profile, "").URL+test.query, server.NewTable(t, test.definition))
+			if err == nil || connectors.Classify(err) == connectors.ClassData || !strings.Contains(err.Error(), test.want) {
+				t.Errorf("got %v, want an error with %q", err, test.want)
+			}
+		})
+	}
+}
+
+func TestAnOutputWarnsIfDeduplicationIsOff(t *testing.T) {
+	t.Parallel()
+	server := harness.ClickHouse(t)
+	for profile, want := range map[string]int{
+		"":                           0,
+		"deduplicate_insert=disable": 1,
+		"insert_deduplicate=0&deduplicate_insert=backward_compatible_choice": 1,
+		"insert_deduplicate=0&deduplicate_insert=enable":                     0,
+	} {
+		address, table := newProfileFront(t, server, profile, "").URL, server.NewTable(t, "(id Int64)"+keepsTokens)
+		for range 2 {
+			if log, err := writeTwoRows(t, address, table); err != nil || strings.Count(log, "deduplication is off") != want {
+				t.Errorf("%s: the error is %v, and the log has %q", profile, err, log)
+			}
+		}
+
+		if rows := server.Query(t, "SELECT count() FROM "+table); rows != fmt.Sprint(2+2*want) {
+			t.Errorf("%s: the table has %s rows after %d warnings", profile, rows, want)
+		}
+	}
+}
+
+// writeTwoRows opens an output for one insert, and returns its log.
+func writeTwoRows(t *testing.T, address, table string) (string, error) {
+	prepared, err := newSink(t, address, table, "").Prepare(t.Context(), connectors.Partition{ID: "p"})
+	if err != nil {
+		return "", err
+	}
+
+	var log bytes.Buffer
+	writer, err := prepared.Open(t.Context(), connectors.Claim{Gate: func() error { return nil }, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	if err != nil {
+		return "", err
+	}
+	defer writer.Close()
+
+	err = writer.(connectors.PlainWriter).Write(t.Context(), batchOf(`{"id":1}`, `{"id":2}`), 0, 2)
+	return log.String(), err
+}
+
 // readFirst returns the first row of an input, or its error.
 func readFirst(t *testing.T, spec *route.Spec) string {
 	source, err := builtin.Registry().Source(spec, connectors.Env{})
@@ -124,6 +213,10 @@ func readFirst(t *testing.T, spec *route.Spec) string {
 		t.Fatal(err)
 	}
 	defer source.Close()
+
+	if _, err := source.Identify(t.Context(), connectors.Partition{}, ""); err != nil {
+		return err.Error()
+	}
 
 	reader, err := source.Open(t.Context(), connectors.Claim{Spec: spec, Epoch: 1, Budget: message.NewBudget(message.DefaultBudget), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -74,6 +74,10 @@ func (w *writer) readTarget(ctx context.Context) (*target, error) {
 		w.warnOfExpiry(known, table.replacing.expiresBy)
 	}
 
+	if known == nil && table.replacing == nil {
+		w.warnOfIgnoredTokens(ctx)
+	}
+
 	w.claim.NoteColumns(w.config.Table, table.finder.Has)
 	w.target.Store(table)
 	return table, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -101,7 +102,7 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 
 	return &writer{
 		sink: s, claim: claim, identity: claim.Identity(), life: wait.NewLifetime(),
-		inserts: s.Guarded(safeguards, claim.Log), truncates: s.Guarded(clickhouse.ReadSafeguards(), claim.Log),
+		inserts: s.Guarded(claim.Log, safeguards), truncates: s.Guarded(claim.Log, clickhouse.ReadSafeguards()),
 	}, nil
 }
 
@@ -266,4 +267,14 @@ func (w *writer) token(batch *message.Batch, messages []int) string {
 	first, last := messages[0], messages[len(messages)-1]
 	part, _ := batch.Meta(first, route.PartKey) // the messages of a record share its number
 	return fmt.Sprintf("%s.%s-%d/%d", w.identity.AppendRecord(nil, batch.Msg(first).Ordinal), part, batch.Msg(last).Ordinal, len(messages))
+}
+
+// warnOfIgnoredTokens warns if the user has turned deduplication off. That is not overridden: a table keeps the
+// tokens of rows that were deleted since, and would drop these rows if a route writes them again.
+func (w *writer) warnOfIgnoredTokens(ctx context.Context) {
+	// The user may lack the right to ask, which must not stop the inserts.
+	if isIgnored, err := w.IgnoresTokens(ctx); err == nil && isIgnored {
+		w.claim.Log.Warn("deduplication is off for this ClickHouse user, so a retried insert may double its rows "+
+			"(remove insert_deduplicate = 0 and deduplicate_insert = 'disable' from the user's profile and the url)", "table", w.config.Table, logging.Surprise)
+	}
 }

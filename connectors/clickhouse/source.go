@@ -118,7 +118,7 @@ func decodePosition(position message.Position) (value string, n int, err error) 
 
 // Open implements connectors.Source.
 func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	s = &source{s.guarded(clickhouse.ReadSafeguards(), claim.Log)}
+	s = &source{s.through(s.Guarded(claim.Log, clickhouse.ReadSafeguards()))}
 	typ, err := s.lookUp(ctx, "SELECT type FROM system.columns WHERE database = {database:String} AND table = {table:String} AND name = {column:String}")
 	if err != nil {
 		return nil, err

@@ -139,6 +139,7 @@ func (c *Client) Query(ctx context.Context, query string, parameters url.Values)
 	parameters.Set("query", query)
 	response, err := c.Post(ctx, parameters, nil)
 	if err != nil {
+		explainRefusal(err, parameters)
 		return nil, err
 	}
 
@@ -168,6 +169,8 @@ type ServerError struct {
 	Status, Code int
 	Text         string
 	RetryAfter   string // the header, from a proxy
+
+	remedy string // see Remedy
 }
 
 func (e *ServerError) Error() string {

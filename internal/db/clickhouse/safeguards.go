@@ -3,6 +3,7 @@ package clickhouse
 import (
 	"errors"
 	"log/slog"
+	"maps"
 	"net/url"
 	"regexp"
 	"strings"
@@ -19,19 +20,19 @@ const WaitSetting = "wait_for_async_insert"
 
 // InsertSafeguards make a successful insert mean that the server has all of its rows.
 func InsertSafeguards() Safeguards {
-	return Safeguards{
-		WaitSetting: "1", "skip_unavailable_shards": "0",
-		"input_format_allow_errors_num": "0", "input_format_allow_errors_ratio": "0",
-	}
+	return Safeguards{WaitSetting: "1", "input_format_allow_errors_num": "0", "input_format_allow_errors_ratio": "0"}
 }
 
-// ReadSafeguards make a query see all committed rows, or fail. They leave result_overflow_mode alone: it cuts
-// only the end of a sorted page, where the next page begins.
+// ReadSafeguards make a query see all committed rows, or fail. Inserts don't get them, since a
+// materialized view that reads a lagging replica would then fail the insert.
 func ReadSafeguards() Safeguards {
-	settings := Safeguards{
-		"select_sequential_consistency": "1", "fallback_to_stale_replicas_for_distributed_queries": "0", "skip_unavailable_shards": "0",
-		"use_query_cache": "0", "limit": "0", "offset": "0", "read_overflow_mode_leaf": "throw",
-	}
+	return Safeguards{"select_sequential_consistency": "1", "fallback_to_stale_replicas_for_distributed_queries": "0", "use_query_cache": "0"}
+}
+
+// commonSafeguards make any statement run to its end, or fail. They leave result_overflow_mode alone: it cuts
+// only between blocks, so it spares a short answer, and a sorted page ends where the next one begins.
+func commonSafeguards() Safeguards {
+	settings := Safeguards{"skip_unavailable_shards": "0", "limit": "0", "offset": "0", "read_overflow_mode_leaf": "throw"}
 	for _, limit := range []string{"read", "timeout", "sort", "group_by", "distinct", "set", "join", "transfer"} {
 		settings[limit+"_overflow_mode"] = "throw"
 	}
@@ -48,19 +49,25 @@ type guard struct {
 	refused  map[string]bool
 }
 
-// Guarded returns a client that adds the safeguards to each request, except for those that the URL sets. If the
-// server refuses one, the client warns once and continues without it.
-func (c Client) Guarded(settings Safeguards, log *slog.Logger) *Client {
-	_, query, _ := strings.Cut(c.Address, "?")
-	written, _ := url.ParseQuery(query)
-
-	c.guard = &guard{log: log, settings: Safeguards{}, refused: map[string]bool{}}
-	for name, value := range settings {
-		if !written.Has(name) {
-			c.guard.settings[name] = value
-		}
+// Guarded returns a client that adds the common safeguards and the further ones to each request, except for
+// those that the URL sets. If the server refuses one, the client warns once and continues without it.
+func (c Client) Guarded(log *slog.Logger, further ...Safeguards) *Client {
+	settings := commonSafeguards()
+	for _, group := range further {
+		maps.Copy(settings, group)
 	}
 
+	_, query, _ := strings.Cut(c.Address, "?")
+	written, _ := url.ParseQuery(query)
+	maps.DeleteFunc(settings, func(name, _ string) bool { return written.Has(name) })
+
+	c.guard = &guard{log: log, settings: settings, refused: map[string]bool{}}
+	return &c
+}
+
+// Unguarded returns a client without safeguards, for queries that the user has written.
+func (c Client) Unguarded() *Client {
+	c.guard = nil
 	return &c
 }
 
@@ -79,27 +86,42 @@ func (g *guard) addTo(parameters url.Values) {
 	}
 }
 
-// refusalCodes are UNKNOWN_SETTING, READONLY and SETTING_CONSTRAINT_VIOLATION. The server checks the settings before it runs anything.
-var refusalCodes = map[int]bool{115: true, 164: true, 452: true}
+const (
+	codeUnknownSetting    = 115
+	codeReadOnly          = 164
+	codeSettingConstraint = 452
+)
+
+// refusalCodes allow another attempt, since the server checks the settings before it runs anything.
+var refusalCodes = map[int]bool{codeUnknownSetting: true, codeReadOnly: true, codeSettingConstraint: true}
 
 // refusedName matches "Cannot modify 'x' setting in readonly mode", "Setting x should not be changed" and "Unknown setting 'x'".
 var refusedName = regexp.MustCompile(`(?:modify|[Ss]etting) '?(\w+)`)
 
-// noteRefusal reports whether a request has failed because of a safeguard, which addTo then leaves out.
-func (g *guard) noteRefusal(err error, sent url.Values) bool {
+// refusedSetting returns the name of the sent setting that has made a request fail, or "".
+func refusedSetting(err error, sent url.Values) string {
 	server, ok := errors.AsType[*ServerError](err)
-	if g == nil || !ok || !refusalCodes[server.Code] {
-		return false
+	if !ok || !refusalCodes[server.Code] {
+		return ""
 	}
 
-	match := refusedName.FindStringSubmatch(server.Text)
-	if match == nil || g.settings[match[1]] == "" || !sent.Has(match[1]) {
+	if match := refusedName.FindStringSubmatch(server.Text); match != nil && sent.Has(match[1]) {
+		return match[1]
+	}
+
+	return ""
+}
+
+// noteRefusal reports whether a request has failed because of a safeguard, which addTo then leaves out.
+func (g *guard) noteRefusal(err error, sent url.Values) bool {
+	name := refusedSetting(err, sent)
+	if g == nil || g.settings[name] == "" {
 		return false
 	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if name := match[1]; !g.refused[name] {
+	if !g.refused[name] {
 		g.refused[name] = true
 		g.log.Warn("ClickHouse refuses the setting "+name+" = "+g.settings[name]+", so rows may be lost unnoticed (set it in the user's profile, or let the user change it)",
 			"error", err, logging.Surprise)

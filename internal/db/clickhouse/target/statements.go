@@ -43,6 +43,18 @@ func newSettings() url.Values {
 	}
 }
 
+// writeSafeguards leaves out the wait for asynchronous inserts, since a sync makes none.
+func writeSafeguards() clickhouse.Safeguards {
+	settings := clickhouse.InsertSafeguards()
+	delete(settings, clickhouse.WaitSetting)
+	return settings
+}
+
+// wholeResults lifts the limits that could cut a long answer, such as the rows of a table. A sync can't ask for the rest.
+func wholeResults() clickhouse.Safeguards {
+	return clickhouse.Safeguards{"max_result_rows": "0", "max_result_bytes": "0"}
+}
+
 // post sends a statement as the body, where it may have any size.
 func (t *target) post(ctx context.Context, statement string, settings url.Values) (io.ReadCloser, error) {
 	settings.Set("max_query_size", strconv.Itoa(len(statement)+1<<20))
@@ -143,7 +155,7 @@ func wrapError(operation string, err error) error {
 	case errors.Is(err, db.ErrValue):
 		return fault.Permanent(err, db.ValueRemedy(err))
 	case code != 0:
-		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: remedies[code]}
+		return &fault.Error{Class: fault.ClassRetryable, Err: err, Hint: cmp.Or(clickhouse.Remedy(err), remedies[code])}
 	}
 
 	return fault.Connection(err)

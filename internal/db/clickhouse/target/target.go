@@ -78,7 +78,7 @@ func New(options db.Options) (db.Target, error) {
 		database: cmp.Or(strings.Trim(parsed.Path, "/"), "default"),
 		// All statements name their database. That of a request must exist, and this one always does.
 		client: clickhouse.Client{Transport: connections.Transport, Address: address.String(), User: parsed.User.Username(), Password: password, Database: "system"}.
-			Guarded(clickhouse.ReadSafeguards(), cmp.Or(options.Log, slog.Default())),
+			Guarded(cmp.Or(options.Log, slog.Default()), clickhouse.ReadSafeguards(), writeSafeguards(), wholeResults()),
 	}, nil
 }
 
