@@ -34,6 +34,9 @@ const LockTimeout = time.Second
 // row.
 const statementTimeout = 10 * time.Second
 
+// replyTimeout also bounds the wait for synchronous standbys, which a replaced primary never ends.
+const replyTimeout = 2 * statementTimeout
+
 // Store implements checkpoint.Store and checkpoint.SessionEnder.
 type Store struct {
 	db       *dial.Client
@@ -109,6 +112,7 @@ func OpenWith(ctx context.Context, url, table string, opt Options) (*Store, erro
 	db := cfg.NewClient(pool.FromContext(ctx, pool.Options{
 		Credentials: pool.Credentials(opt.TLS, opt.Access),
 		Max:         int(opt.MaxConns), Min: int(opt.MinConns), MaxIdle: opt.MaxIdle, MaxLifetime: opt.MaxConnLifetime,
+		ReplyTimeout: replyTimeout,
 	}))
 	name, err := db.EnsureOwnTable(ctx, quoteTable(table), "CREATE TABLE IF NOT EXISTS "+quoteTable(table)+tableDefinition)
 	if err != nil {

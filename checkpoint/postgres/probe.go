@@ -20,11 +20,11 @@ func (s *Store) probe(ctx context.Context, key string, mustConfirm bool, read fu
 	if err != nil {
 		return false, err
 	}
-	defer conn.Release()
 
 	// The server's own timeout doesn't apply to the wait for standbys.
 	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+	defer conn.ReleaseAfter(ctx)
 
 	if _, err := conn.Exec(ctx, conn.BeginSQL()+"; SAVEPOINT probe"); err != nil {
 		return false, err

@@ -8,11 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/connectors/sqlx"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/sink"
 	"github.com/mqbridge/mqb/test/harness"
+	"github.com/mqbridge/mqb/test/standbys"
 )
 
 // postgresTroubles lets triggers give the errors of the server. A pooler keeps its own connections, so
@@ -59,5 +62,26 @@ func TestACommitToAFrozenPostgreSQLEnds(t *testing.T) {
 
 	if err := run.commit(t.Context(), batchOf(1, func(int) string { return "row" })); connectors.Classify(err) != connectors.ClassConnection {
 		t.Errorf("got %v, want an error of the connection", err)
+	}
+}
+
+// Hazard: with the shorter limit of a checkpoint_store, an output with a slow standby could never claim its record.
+func TestTheStoreOfAnOutputHasTheLimitOfItsCommits(t *testing.T) {
+	t.Parallel()
+	url := harness.StartPostgres(t).URL("postgres")
+	harness.PostgresExec(t, url, "CREATE TABLE t (payload text)")
+
+	run := start(t, sqlx.Config{URL: url, Table: "t"}, 1)
+	sqlx.SetCommitTimeout(run.sink, 3*time.Second)
+	store, err := run.sink.(*sink.PostgresSink).OpenStore(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+
+	standbys.Lose(t, url)
+	err = store.Swap(t.Context(), "key", 0, checkpoint.Record{ClusterUID: "c", Epoch: 1, Run: "r", Version: 1})
+	if err == nil || !strings.Contains(err.Error(), "within 3s") {
+		t.Errorf("got %v, want the limit of the output", err)
 	}
 }

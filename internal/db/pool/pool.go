@@ -68,6 +68,9 @@ type Options struct {
 	Min int
 	// MaxIdle and MaxLifetime close idle connections. 0 means one minute, and 30 minutes.
 	MaxIdle, MaxLifetime time.Duration
+	// ReplyTimeout bounds each call of a PostgreSQL client, whose server has no limit for the wait for its
+	// standbys. 0 means no limit.
+	ReplyTimeout time.Duration
 	// IsInput means that the client may wait for other clients while it has a connection.
 	IsInput bool
 }
@@ -101,6 +104,7 @@ func FromContext(ctx context.Context, own Options) Options {
 	opt.Credentials = cmp.Or(opt.Credentials, own.Credentials)
 	opt.Max, opt.Min = cmp.Or(opt.Max, own.Max), cmp.Or(opt.Min, own.Min)
 	opt.MaxIdle, opt.MaxLifetime = cmp.Or(opt.MaxIdle, own.MaxIdle), cmp.Or(opt.MaxLifetime, own.MaxLifetime)
+	opt.ReplyTimeout = cmp.Or(opt.ReplyTimeout, own.ReplyTimeout)
 
 	return opt
 }
@@ -140,8 +144,9 @@ func (c *Client) Acquire(ctx context.Context) (*Lease, error) {
 		return nil, err
 	}
 
+	generation := c.server.generation.Load()
 	if old := lease.entry; old != nil {
-		if old.login == c.driver.Login && time.Now().Before(old.expires) && c.reuse(ctx, old) == nil {
+		if old.login == c.driver.Login && old.generation == generation && time.Now().Before(old.expires) && c.reuse(ctx, old) == nil {
 			return lease, nil
 		}
 
@@ -159,7 +164,7 @@ func (c *Client) Acquire(ctx context.Context) (*Lease, error) {
 		return nil, err
 	}
 
-	lease.entry = &entry{conn: conn, login: c.driver.Login, expires: time.Now().Add(c.opt.MaxLifetime)}
+	lease.entry = &entry{conn: conn, login: c.driver.Login, generation: generation, expires: time.Now().Add(c.opt.MaxLifetime)}
 	c.server.mu.Lock()
 	defer c.server.mu.Unlock()
 	c.server.countLogin(c.driver.Login, 0, 1)
@@ -209,6 +214,9 @@ func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 
 	return nil, ctx.Err()
 }
+
+// Reconnect keeps all clients from borrowing the connections to the server that are open now. Leases stay valid.
+func (c *Client) Reconnect() { c.server.generation.Add(1) }
 
 // Close closes the idle connections that no other client can use. Leases stay valid.
 func (c *Client) Close() error {

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // server decides who gets the connections to one address.
 type server struct {
+	generation atomic.Uint64 // rises with Client.Reconnect
+
 	mu      sync.Mutex
 	clients map[*Client]bool // those that were used, and are not closed
 	logins  map[any]loginUse
@@ -32,12 +35,13 @@ type loginUse struct{ clients, conns int }
 
 // entry is an open connection.
 type entry struct {
-	conn      Conn
-	login     any
-	expires   time.Time
-	last      *Client
-	idleSince time.Time
-	timer     *time.Timer // runs while it is idle
+	conn       Conn
+	login      any
+	generation uint64 // of the server, before the connection was opened
+	expires    time.Time
+	last       *Client
+	idleSince  time.Time
+	timer      *time.Timer // runs while it is idle
 }
 
 // waiter is a call of Acquire. lease or err is set before done is closed.

@@ -3,6 +3,7 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -36,6 +37,7 @@ type Client struct {
 	// hasSeenPooler saves the first of two attempts to connect.
 	hasSeenPooler atomic.Bool
 	created       time.Time
+	replyTimeout  time.Duration
 }
 
 // clientSettings are those of Parse that a transaction can set for itself. sessionSettings are the others.
@@ -47,7 +49,7 @@ var (
 // NewClient returns a client that connects when it is first used. The sessions of an input have the settings of
 // ConnectText. The caller closes the client.
 func (c *Config) NewClient(opt pool.Options) *Client {
-	client := &Client{config: c, startup: c.pool.ConnConfig.Copy(), created: time.Now()}
+	client := &Client{config: c, startup: c.pool.ConnConfig.Copy(), created: time.Now(), replyTimeout: opt.ReplyTimeout}
 	session, local := listSettings(client.startup), map[string]string{}
 	for _, name := range clientSettings {
 		local[name] = session[name]
@@ -118,6 +120,28 @@ func (c *Client) Acquire(ctx context.Context) (*Conn, error) {
 	}
 
 	return &Conn{backend: lease.Conn().(*backend), client: c, lease: lease}, nil
+}
+
+// Use calls use with a connection. The wait for that connection doesn't count towards the ReplyTimeout.
+func (c *Client) Use(ctx context.Context, use func(context.Context, *Conn) error) error {
+	conn, err := c.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+
+	limited, cancel := ctx, func() {}
+	if c.replyTimeout > 0 {
+		limited, cancel = context.WithTimeout(ctx, c.replyTimeout)
+	}
+
+	defer cancel()
+	defer conn.ReleaseAfter(limited)
+
+	if err = use(limited, conn); err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("no reply from %s within %s (check the server and its synchronous standbys): %w", c.config.Address(), c.replyTimeout, err)
+	}
+
+	return err
 }
 
 // Close closes the idle connections that no other client can use.
@@ -256,6 +280,16 @@ type Conn struct {
 // Release returns the connection. If it is within a transaction or a result, it is closed.
 func (c *Conn) Release() { c.lease.Release() }
 
+// ReleaseAfter is Release after work with ctx. If its deadline has broken the connection, the others to the server are
+// replaced too. They may lead to a replaced primary, where each would wait just as long.
+func (c *Conn) ReleaseAfter(ctx context.Context) {
+	if c.IsClosed() && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		c.client.client.Reconnect()
+	}
+
+	c.Release()
+}
+
 // Discard closes the connection instead of returning it.
 func (c *Conn) Discard() { c.lease.Discard() }
 
@@ -281,18 +315,7 @@ func (c *Conn) Temporary() map[string]bool { return c.temporary }
 // Rows runs one statement as a transaction of its own, with the settings of the client, and calls visit for each row.
 // It is a single message to the server, so a process that freezes holds no lock.
 func (c *Client) Rows(ctx context.Context, visit func(pgx.Rows) error, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	conn, err := c.Acquire(ctx)
-	if err != nil {
-		return tag, err
-	}
-	defer conn.Release()
-
-	var batch pgx.Batch
-	if conn.isPooled {
-		batch.Queue(c.setLocal)
-	}
-
-	batch.Queue(sql, args...).Query(func(rows pgx.Rows) error {
+	read := func(rows pgx.Rows) error {
 		for rows.Next() {
 			if err := visit(rows); err != nil {
 				return err
@@ -301,8 +324,18 @@ func (c *Client) Rows(ctx context.Context, visit func(pgx.Rows) error, sql strin
 
 		tag = rows.CommandTag()
 		return rows.Err()
+	}
+
+	err = c.Use(ctx, func(ctx context.Context, conn *Conn) error {
+		var batch pgx.Batch
+		if conn.isPooled {
+			batch.Queue(c.setLocal)
+		}
+
+		batch.Queue(sql, args...).Query(read)
+		return conn.SendBatch(ctx, &batch).Close()
 	})
-	err = conn.SendBatch(ctx, &batch).Close()
+
 	return tag, err
 }
 

@@ -98,6 +98,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	}
 
 	cfg := pool.ConnConfig
+	cfg.OnNotice = failIfUnconfirmed
 	closeIfReadOnly(&cfg.Config)
 	if opt.Access != nil {
 		limitAccess(cfg, opt.Access, rawURL)

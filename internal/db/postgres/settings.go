@@ -31,7 +31,7 @@ var (
 	optionEscape  = regexp.MustCompile(`\\(.)`)
 )
 
-// listSettings returns the settings that a login asks for. As in the server, a parameter overrides options.
+// listSettings returns the settings that a session needs. As in the server, a parameter overrides options.
 func listSettings(cfg *pgx.ConnConfig) map[string]string {
 	settings := map[string]string{}
 	for _, option := range optionSetting.FindAllStringSubmatch(cfg.RuntimeParams["options"], -1) {
@@ -44,6 +44,8 @@ func listSettings(cfg *pgx.ConnConfig) map[string]string {
 		}
 	}
 
+	// failIfUnconfirmed needs warnings. The login doesn't ask for them, since a pooler would refuse that.
+	settings["client_min_messages"] = "warning"
 	return settings
 }
 

@@ -67,7 +67,7 @@ func (s IntakeSink) openWriter(ctx context.Context, claim connectors.Claim) (con
 		}
 	}
 
-	_, err := s.Exec(ctx, fmt.Sprintf("INSERT INTO %s (lane, outbox, node, route, source_partition) VALUES (%s, %s, %s, %s, %s)%s",
+	err := w.insertConfirmed(ctx, fmt.Sprintf("INSERT INTO %s (lane, outbox, node, route, source_partition) VALUES (%s, %s, %s, %s, %s)%s",
 		s.lanes, s.param(1), s.param(2), s.param(3), s.param(4), s.param(5), s.skipDuplicates("lane")), w.Lane, s.ID, s.node, claim.Route, claim.Partition.ID)
 	if err == nil {
 		err = w.warnStranded(ctx)
@@ -301,8 +301,18 @@ func (w *IntakeWriter) insertRows(ctx context.Context) error {
 	}
 
 	w.depth += int64(len(w.rows.spans))
-	_, err := w.Exec(ctx, statement, args...)
-	return w.wrapError("write to", err)
+	return w.wrapError("write to", w.insertConfirmed(ctx, statement, args...))
+}
+
+// insertConfirmed runs an INSERT that skips duplicates. PostgreSQL may show rows that its standbys lack, and waits for
+// them only after a write. So an INSERT that has added nothing is repeated together with one.
+func (w *IntakeWriter) insertConfirmed(ctx context.Context, statement string, args ...any) error {
+	added, err := w.Exec(ctx, statement, args...)
+	if err == nil && added == 0 && w.dialect == dialect.Postgres {
+		_, err = w.Exec(ctx, "WITH touched AS (UPDATE "+w.lanes+" SET epoch = epoch WHERE lane = '"+w.Lane+"') "+statement, args...)
+	}
+
+	return err
 }
 
 // messageID returns the id of the row for message i. Another delivery of the message has the same one,

@@ -65,9 +65,12 @@ func NewPostgres(cfg *config.Endpoint, site connectors.Site) (*Postgres, error) 
 	return o, nil
 }
 
-// OpenStore opens the checkpoint table of the database.
+// OpenStore opens the checkpoint table of the database. A claim may wait for the standbys as long as a commit.
 func (o *Postgres) OpenStore(ctx context.Context) (*ckpt.Store, error) {
-	return ckpt.OpenWith(pool.NewContext(ctx, o.sharing), o.Config.URL, ckpt.DefaultTable, postgres.Options{TLS: o.tls, Access: o.Spec.Access, ConnectTimeout: o.Config.AcquireTimeout})
+	sharing := o.sharing
+	sharing.ReplyTimeout = o.CommitTimeout
+
+	return ckpt.OpenWith(pool.NewContext(ctx, sharing), o.Config.URL, ckpt.DefaultTable, postgres.Options{TLS: o.tls, Access: o.Spec.Access, ConnectTimeout: o.Config.AcquireTimeout})
 }
 
 // Inspect calls look with a connection, for statements that change nothing.

@@ -46,9 +46,9 @@ func (s *postgresSession) acquire(ctx context.Context) error {
 	return err
 }
 
-func (s *postgresSession) release(context.Context, error) {
+func (s *postgresSession) release(ctx context.Context, _ error) {
 	if s.borrowed != nil && !s.isOpen {
-		s.borrowed.Release()
+		s.borrowed.ReleaseAfter(ctx)
 		s.borrowed, s.conn, s.pg = nil, nil, nil
 	}
 }
