@@ -154,6 +154,8 @@ var List = []Group{
 			Tests: in("test/simulation", "TestActorsPanic")},
 		{What: "a connector panics in the background", Holds: "only its run ends",
 			Tests: in("actors", "TestAPanicInTheBackgroundOfAConnectorEndsItsRun")},
+		{What: "the wait of a commit for its standby is canceled", Holds: "nothing is acknowledged",
+			Tests: all(in("internal/db/postgres", "TestACommitThatNoStandbyConfirmedFails"), in("connectors/sqlx", "TestAnOutboxTrustsNoRowThatOnlyThePrimaryHas"))},
 		{What: "an owner froze inside its transaction, with locks", Holds: "the successor ends its session and writes within 2 × TTL",
 			Tests: all(in(system, "TestZombieThatHoldsTheSinksLocksIsRefusedAndDelaysNobody"), in("connectors/sqlx", "TestFrozenOwnerIsEndedByItsSuccessorAndWritesNothingWhenItWakes"),
 				in("checkpoint/mysql", "TestFrozenOwnerThatHoldsTheRowLosesIt"))},
