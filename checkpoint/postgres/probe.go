@@ -16,37 +16,32 @@ import (
 // The insert also shows that the answers are current. A standby refuses it. And with mustConfirm, the transaction
 // commits, which waits for the synchronous standbys. A deposed primary has none.
 func (s *Store) probe(ctx context.Context, key string, mustConfirm bool, read func(context.Context, *dial.Conn) error) (isAbsent bool, err error) {
-	conn, err := s.db.Acquire(ctx)
-	if err != nil {
-		return false, err
-	}
+	err = s.db.Use(ctx, func(ctx context.Context, conn *dial.Conn) error {
+		if _, err := conn.Exec(ctx, conn.BeginSQL()+"; SAVEPOINT probe"); err != nil {
+			return err
+		}
 
-	// The server's own timeout doesn't apply to the wait for standbys.
-	ctx, cancel := context.WithTimeout(ctx, statementTimeout)
-	defer cancel()
-	defer conn.ReleaseAfter(ctx)
+		tag, err := conn.Exec(ctx, s.insertProbe, key)
+		if err == nil && read != nil {
+			err = read(ctx, conn)
+		}
 
-	if _, err := conn.Exec(ctx, conn.BeginSQL()+"; SAVEPOINT probe"); err != nil {
-		return false, err
-	}
+		if err != nil {
+			_, _ = conn.Exec(ctx, "ROLLBACK") // otherwise Release closes the connection
+			return err
+		}
 
-	tag, err := conn.Exec(ctx, s.insertProbe, key)
-	if err == nil && read != nil {
-		err = read(ctx, conn)
-	}
+		end := "ROLLBACK"
+		if mustConfirm {
+			end = "ROLLBACK TO probe; COMMIT"
+		}
 
-	if err != nil {
-		_, _ = conn.Exec(ctx, "ROLLBACK") // otherwise Release closes the connection
-		return false, err
-	}
+		isAbsent = tag.RowsAffected() == 1
+		_, err = conn.Exec(ctx, end)
+		return err
+	})
 
-	end := "ROLLBACK"
-	if mustConfirm {
-		end = "ROLLBACK TO probe; COMMIT"
-	}
-
-	_, err = conn.Exec(ctx, end)
-	return tag.RowsAffected() == 1, err
+	return isAbsent, err
 }
 
 // readRows runs a query that locks nothing. Its rows are current, unless the caller accepts old ones.

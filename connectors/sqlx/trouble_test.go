@@ -84,4 +84,8 @@ func TestTheStoreOfAnOutputHasTheLimitOfItsCommits(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "within 3s") {
 		t.Errorf("got %v, want the limit of the output", err)
 	}
+
+	if _, err = store.List(t.Context(), ""); err == nil || !strings.Contains(err.Error(), "within 3s") {
+		t.Errorf("a confirmed read got %v, want the limit of the output", err)
+	}
 }
