@@ -346,7 +346,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) error 
 	return c.describeError(err)
 }
 
-func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, started time.Time, out *outcome) error {
+func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, started time.Time, out *outcome) (err error) {
 	rt, legs, claim := c.rt, c.legs, c.claim
 	a.view.setState(lease.StateOpening)
 	letters := rt.deadLetters.newLetters(claim)
@@ -356,6 +356,13 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 	hook.At("run.claimed")
 	delaying, cuts := rewind.Delay(opening)
+	defer func() {
+		// After any other failure, the input will send these records again, perhaps to another output.
+		if connectors.Classify(err) != connectors.ClassGap {
+			_ = cuts.Run() // the next run tries again
+		}
+	}()
+
 	if err := a.openWriters(delaying, rt, legs, &claim); err != nil {
 		return cause.At(cause.Output, err)
 	}

@@ -1,4 +1,4 @@
-// Package rewind delays an output's return to its committed state until the input has opened.
+// Package rewind delays an output's return to its committed state until the input has had the chance to report a gap.
 //
 // An output discards what it has after the position, because the input will send that again. But the position may
 // come from a restored store, and the input may no longer have those records. Then the output has the only copy.

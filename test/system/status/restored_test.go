@@ -13,7 +13,7 @@ import (
 )
 
 // After a restore of the store, the file has records after the position. The input may no longer have them.
-func TestAnAppendedFileIsCutOnlyWhenItsInputHasOpened(t *testing.T) {
+func TestAnAppendedFileIsCutUnlessItsInputHasAGap(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		path := filepath.Join(w.t.TempDir(), "out")
 		read := func() string {
@@ -37,7 +37,8 @@ func TestAnAppendedFileIsCutOnlyWhenItsInputHasOpened(t *testing.T) {
 			w.t.Errorf("at the gap, the file has %q; trouble: %+v", got, trouble)
 		}
 
-		w.fault.Store(nil)
+		// The route may get another output before this input answers, and then write the same records there.
+		w.fault.Store(&fault{"open input", connectors.ClassConnection, "refused"})
 		w.pass(2 * time.Minute)
 		if got := read(); got != committed {
 			w.t.Errorf("the file has %q, want %q", got, committed)
