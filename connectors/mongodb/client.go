@@ -55,6 +55,13 @@ func (c *client) connect() (*mongo.Collection, error) {
 	return c.conn.Database(c.config.Database).Collection(c.collectionName()), nil
 }
 
+// readsMajority follows connect.
+func (c *client) readsMajority() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dial.ReadsMajority()
+}
+
 func (c *client) collectionName() string { return cmp.Or(c.config.Collection, c.spec.Name) }
 
 func (c *client) open() error {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -68,5 +70,26 @@ func TestWhatATransactionSawOnADeposedPrimaryDecidesNothing(t *testing.T) {
 
 	if got, want := find(t, db.Collection("c"), bson.D{}), []string{`{"_id":"a","k":"a"}`}; !slices.Equal(got, want) {
 		t.Errorf("the collection has %s, want %s", got, want)
+	}
+}
+
+func TestASnapshotCanLeaveOutWritesThatOnlyThePrimaryHas(t *testing.T) {
+	t.Parallel()
+	trio := harness.StartMongoTrio(t)
+	trio.Initiate(t)
+	db := trio.Database("db")
+	_, err := db.Collection("c", options.Collection().SetWriteConcern(writeconcern.Majority())).InsertOne(t.Context(), bson.M{"_id": "b"})
+	must(t, err)
+
+	onDeposed := db.Collection("c", options.Collection().SetWriteConcern(writeconcern.W1()))
+	deposed := trio.Depose(t)
+	_, err = onDeposed.InsertOne(t.Context(), bson.M{"_id": "a"})
+	must(t, err)
+
+	for parameter, first := range map[string]string{"": `"a"`, "&readConcernLevel=majority": `"b"`} {
+		source := newSource(t, trio.URLAt(deposed, "")+parameter, db, "consume: snapshot")
+		if got, _ := readAll(t, openReader(t, source, message.Position{}), 1); !strings.Contains(got[0], first) {
+			t.Errorf("with %q: got %s, want %s first", parameter, got, first)
+		}
 	}
 }

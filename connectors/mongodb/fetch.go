@@ -188,6 +188,8 @@ func (f *fetcher) openCursor(ctx context.Context, view bson.Timestamp) (*mongo.C
 
 	if !view.IsZero() {
 		command = append(command, bson.E{Key: "readConcern", Value: bson.D{{Key: "level", Value: "snapshot"}, {Key: "atClusterTime", Value: view}}})
+	} else if f.source.readsMajority() {
+		command = append(command, bson.E{Key: "readConcern", Value: bson.M{"level": "majority"}})
 	}
 
 	cursor, err := f.coll.Database().RunCommandCursor(ctx, command)

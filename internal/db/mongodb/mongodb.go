@@ -182,6 +182,12 @@ func ParseWith(rawURL string, o Options) (*Config, error) {
 	return c, nil
 }
 
+// ReadsMajority reports whether the URL asks for reads that no failover undoes. The driver doesn't add that to raw commands.
+func (c *Config) ReadsMajority() bool {
+	concern := c.client.ReadConcern
+	return concern != nil && concern.Level != "" && concern.Level != "local" && concern.Level != "available"
+}
+
 // Address returns hosts and database without secrets, for example
 // "mongodb://host:27017/db".
 func (c *Config) Address() string { return "mongodb://" + c.hosts + "/" + c.Database }
