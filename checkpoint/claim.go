@@ -215,7 +215,14 @@ func fencesClaim(held Record, req ClaimRequest) bool {
 	return held.Epoch > req.Epoch || held.Epoch == req.Epoch && held.Run != req.Run
 }
 
-const regressedAdvice = "restore the newer store, or continue from this one with mqbctl checkpoint adopt, which may repeat records"
+// adviseOnRegressed names adopt only for a record with a position. Without one, an input may start after records that the output has lost.
+func adviseOnRegressed(old Record) string {
+	if old.Position.IsZero() {
+		return "restore the store, or reset the checkpoint"
+	}
+
+	return "restore the newer store, or continue from this one with mqbctl checkpoint adopt, which writes later records again"
+}
 
 func checkFloor(store Store, req ClaimRequest, old Record, exists bool) error {
 	floor := req.Floor
@@ -227,10 +234,10 @@ func checkFloor(store Store, req ClaimRequest, old Record, exists bool) error {
 	case floor.Store != store.Identity():
 		return fmt.Errorf("%w: the active store of this partition is %s, not %s (move it with mqbctl checkpoint adopt)", ErrForeign, floor.Store, store.Identity())
 	case !exists:
-		return fmt.Errorf("%w: no record, but version %d of epoch %d was claimed (%s)", ErrRegressed, floor.Version, floor.Epoch, regressedAdvice)
+		return fmt.Errorf("%w: no record, but version %d of epoch %d was claimed (%s)", ErrRegressed, floor.Version, floor.Epoch, adviseOnRegressed(old))
 	case old.Version < floor.Version || old.Epoch < floor.Epoch:
 		return fmt.Errorf("%w: found version %d of epoch %d, but version %d of epoch %d was claimed (%s)",
-			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch, regressedAdvice)
+			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch, adviseOnRegressed(old))
 	}
 
 	return nil

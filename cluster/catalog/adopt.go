@@ -217,6 +217,10 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 			resumes = describeLateStart(entry, source, cl.Partition)
 		}
 
+		if rec.SinkState != nil {
+			resumes += "; an appended file is first cut to its older length, so copy it if the input no longer has those records"
+		}
+
 		switch {
 		case mark.Store != store:
 			why = append(why, fmt.Sprintf("the position was last kept in %s, the route keeps it in %s", mark.Store, store))
@@ -256,7 +260,7 @@ func describeLateStart(entry Entry, source route.SourceCapabilities, partition s
 	case !since.IsZero():
 		return "starts at " + FormatTime(since) + ", the start time of the route" + readsAll
 	case source.StartsAtGroup && !entry.Route.IsRewound(partition):
-		return "starts at its group's offset if it has one, and otherwise at the beginning" + readsAll
+		return "starts at its group's offset if it has one, and otherwise at the beginning; it skips earlier records even if the output has lost them" + readsAll
 	case source.Start != "":
 		return "starts like a new route, and may skip records: " + source.Start
 	}

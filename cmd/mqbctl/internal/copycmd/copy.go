@@ -196,7 +196,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 	f.CountVarP(&o.verbose, "verbose", "v", "write log messages; repeat it for debug messages")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with masked secrets, and copy nothing")
 	f.DurationVar(&o.ConnectTimeout, "connect-timeout", 5*time.Second, "give up if a system is unreachable for this long before anything was delivered")
-	f.DurationVar(&o.giveUpAfter, "give-up-after", 0, "give up if a busy service, which answers 429 or 503, accepts nothing for this long; by default the copy waits")
+	f.DurationVar(&o.giveUpAfter, "give-up-after", 0, "give up if a busy service, which answers 429 or 503, accepts nothing for at least this long; by default the copy waits")
 	return cmd
 }
 
