@@ -355,10 +355,10 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	hook.At("run.claimed")
-	delaying, cuts := rewind.Delay(opening)
+	delaying, cuts := rewind.Delay(opening, claim.Record.WasSet)
 	defer func() {
-		// After any other failure, the input will send these records again, perhaps to another output.
-		if connectors.Classify(err) != connectors.ClassGap {
+		// These two may follow a restored store. After any other failure, the input will send these records again, perhaps to another output.
+		if class := connectors.Classify(err); class != connectors.ClassGap && class != connectors.ClassRegressed {
 			_ = cuts.Run() // the next run tries again
 		}
 	}()

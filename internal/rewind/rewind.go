@@ -11,6 +11,8 @@ import (
 
 // Queue has the cuts that the outputs of one run have delayed.
 type Queue struct {
+	wasSet bool
+
 	mu     sync.Mutex
 	cuts   []func() error
 	hasRun bool
@@ -19,9 +21,15 @@ type Queue struct {
 type queueKey struct{}
 
 // Delay returns the context in which to open outputs. Call Run before the first write.
-func Delay(ctx context.Context) (context.Context, *Queue) {
-	q := new(Queue)
+func Delay(ctx context.Context, wasSet bool) (context.Context, *Queue) {
+	q := &Queue{wasSet: wasSet}
 	return context.WithValue(ctx, queueKey{}, q), q
+}
+
+// WasSet reports whether an operator has set the position. The input may then skip the records after the committed state.
+func WasSet(ctx context.Context) bool {
+	q, ok := ctx.Value(queueKey{}).(*Queue)
+	return ok && q.wasSet
 }
 
 // Do adds cut to the queue of ctx. Without a queue that still waits, it calls cut at once.

@@ -100,7 +100,7 @@ func inWorld(t *testing.T, partitions int, run func(w *world)) {
 			}
 		}()
 
-		w.catalog = catalog.New(catalog.Config{Coordinator: w.store.Client(), Keys: w.keys, Cluster: "mqb", Registry: w.registry(),
+		w.catalog = catalog.New(catalog.Config{Coordinator: w.store.Client(), Keys: w.keys, Cluster: "mqb", Registry: w.registry(), Env: connectors.Env{Node: "a"},
 			OpenStore: func(ctx context.Context, spec *route.Spec) (checkpoint.Store, func() error, error) {
 				return actors.OpenStore(ctx, w.registry(), spec, connectors.Env{}, w.store.Client(), w.keys)
 			}})

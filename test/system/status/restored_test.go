@@ -45,3 +45,32 @@ func TestAnAppendedFileIsCutUnlessItsInputHasAGap(t *testing.T) {
 		}
 	})
 }
+
+// An operator moves a restored position back to where the file ends. Only a crash leaves a torn line.
+func TestASetPositionKeepsTheWholeLinesOfAnAppendedFile(t *testing.T) {
+	for tail, kept := range map[string]string{"4\n5\n": "4\n5\n", "4\n5": ""} {
+		t.Run(tail, func(t *testing.T) {
+			inFolder(t, func(f *folder) {
+				path := filepath.Join(f.t.TempDir(), "out")
+				f.start("a")
+				f.append(0, "1\n2\n3\n")
+				f.applyRoute("r", fmt.Sprintf("input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", f.path(0), path))
+				f.pass(20 * time.Second)
+				partition := f.leases("a")[0].Partition
+				f.kill("a")
+
+				f.append(0, "4\n5\n6\n")
+				f.must(os.WriteFile(path, []byte("1\n2\n3\n"+tail), 0o600))
+				f.pass(time.Minute)
+				_, _, err := f.catalog.SetPosition(f.t.Context(), "r", partition, "5", false)
+				f.must(err)
+				f.start("a")
+				f.pass(time.Minute)
+
+				if got, _ := os.ReadFile(path); string(got) != "1\n2\n3\n"+kept+"6\n" {
+					f.t.Errorf("the file has %q", got)
+				}
+			})
+		})
+	}
+}

@@ -304,6 +304,10 @@ func (w *Appender) restoreFile(ctx context.Context, state *appendState, own owne
 	}
 
 	if size > state.Length {
+		if rewind.WasSet(ctx) && w.endsWithRecord(size) {
+			return w.regressedError(fmt.Errorf("%s has %d bytes, but %d were committed", w.path, size, state.Length)) // the run then takes it as it is
+		}
+
 		if err := rewind.Do(ctx, func() error { return w.cut(size, state.Length) }); err != nil {
 			return err
 		}
@@ -311,6 +315,19 @@ func (w *Appender) restoreFile(ctx context.Context, state *appendState, own owne
 
 	w.length, w.writtenBack, w.unterminated = state.Length, state.Length, state.Unterminated
 	return w.readColumns(state.Columns)
+}
+
+// endsWithRecord is false if a crash has torn the file's last record or member.
+func (w *Appender) endsWithRecord(size int64) bool {
+	w.length = size
+	text, err := w.openEnd(size)
+	if err != nil {
+		return false
+	}
+	defer text.Close()
+
+	isUnterminated, inQuotes, err := w.encoder.InspectEnd(text)
+	return err == nil && !isUnterminated && !inQuotes
 }
 
 func (w *Appender) cut(size, committed int64) error {
@@ -327,6 +344,16 @@ func (w *Appender) cut(size, committed int64) error {
 	return nil
 }
 
+// openEnd returns as much text as it takes to judge the end of the file.
+func (w *Appender) openEnd(size int64) (codec.Reader, error) {
+	from := int64(0)
+	if w.codec == codec.None && w.sink.keys == nil && w.sink.cfg.ContentFormat().Name() != format.CSV {
+		from = max(0, size-int64(len(w.encoder.Delimiter())))
+	}
+
+	return w.openText(from)
+}
+
 // inspectFile reads a file that no run of this series has written to. If the file ends inside a
 // record, the next write ends that record. A compressed file must end with a whole member, and an
 // encrypted one with a whole frame. A csv file must not end inside quotes, because the open field
@@ -337,12 +364,7 @@ func (w *Appender) inspectFile(size int64) error {
 		return nil
 	}
 
-	from := int64(0)
-	if w.codec == codec.None && w.sink.keys == nil && w.sink.cfg.ContentFormat().Name() != format.CSV {
-		from = max(0, size-int64(len(w.encoder.Delimiter()))) // only the end matters
-	}
-
-	text, err := w.openText(from)
+	text, err := w.openEnd(size)
 	if err != nil {
 		return w.wrapError("read", err)
 	}
