@@ -128,7 +128,7 @@ var mutants = []mutant{
 
 	// Appending to one file.
 	{"append: cut to what was committed", "connectors/file/internal/filesink/append_open.go",
-		`if err := w.file.Truncate(state.Length); err != nil {`, `if err := error(nil); err != nil {`,
+		`if err := w.file.Truncate(committed); err != nil {`, `if err := error(nil); err != nil {`,
 		"connectors/file", "TestATornTailIsCutOffAtRestart"},
 	{"append: the file of the record and no other", "connectors/file/internal/filesink/append_open.go",
 		`case !state.describesFile(w.stat):`, `case false:`,
