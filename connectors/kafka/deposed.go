@@ -94,7 +94,7 @@ func (e *endpoint) confirmCoordinator(ctx context.Context, client *kgo.Client, g
 	return err
 }
 
-// watchLeaders sends readers to the new leaders of their partitions. A deposed leader would tell them for ever that
+// watchLeaders sends readers to the new leaders of their partitions. A deposed leader would tell them forever that
 // there are no new records.
 func (l *lanes) watchLeaders() {
 	for wait.Sleep(l.life, l.source.leaderCheckInterval) == nil {
