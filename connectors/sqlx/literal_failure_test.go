@@ -189,9 +189,15 @@ func TestPartitionsThatUpsertTheSameKeysOfMySQLAndSQLite(t *testing.T) {
 	for system, newDatabase := range databases {
 		db := newDatabase(t)
 		db.exec(t, "CREATE TABLE t (id int PRIMARY KEY, v int)")
-		var wg sync.WaitGroup
+
+		// All claim first: a claim waits only a second for a SQLite file, and only a route retries it.
+		var runs []*run
 		for p := range 2 {
-			r := startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto", Key: []string{"id"}}, connectors.Claim{Epoch: 1, Key: recordKey + strconv.Itoa(p)})
+			runs = append(runs, startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto", Key: []string{"id"}}, connectors.Claim{Epoch: 1, Key: recordKey + strconv.Itoa(p)}))
+		}
+
+		var wg sync.WaitGroup
+		for p, r := range runs {
 			wg.Go(func() {
 				for range 10 {
 					if err := r.commit(context.Background(), batchOf(1000, func(i int) string {

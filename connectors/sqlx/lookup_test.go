@@ -15,8 +15,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// lookUp returns the answer to each payload, "" for none.
-func lookUp(t *testing.T, url, query string, payloads ...string) ([]string, error) {
+// openLookup opens a lookup that ends with the test.
+func openLookup(t *testing.T, url, query string) (connectors.ReplyWriter, error) {
 	t.Helper()
 	cfg := &sqlx.Config{URL: url, Table: "customers", LookupQuery: query}
 	route.SetDefaults(cfg)
@@ -28,13 +28,24 @@ func lookUp(t *testing.T, url, query string, payloads ...string) ([]string, erro
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer sink.Close()
 
+	t.Cleanup(func() { _ = sink.Close() })
 	writer, err := connectors.OpenPlain[connectors.ReplyWriter](t.Context(), sink, connectors.Claim{Route: "r", Gate: func() error { return nil }}, "no answers", "")
 	if err != nil {
 		return nil, err
 	}
-	defer writer.Close()
+
+	t.Cleanup(func() { _ = writer.Close() })
+	return writer, nil
+}
+
+// lookUp returns the answer to each payload, "" for none.
+func lookUp(t *testing.T, url, query string, payloads ...string) ([]string, error) {
+	t.Helper()
+	writer, err := openLookup(t, url, query)
+	if err != nil {
+		return nil, err
+	}
 
 	answers, replies := make([]string, len(payloads)), message.NewBatch()
 	err = writer.WriteReply(t.Context(), batchOf(len(payloads), func(i int) string { return payloads[i] }), 0, len(payloads), replies)

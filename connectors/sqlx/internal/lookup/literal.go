@@ -41,7 +41,16 @@ type literalLookup struct {
 
 var _ connectors.ReplyWriter = (*literalLookup)(nil)
 
-func prepareLiteral(ctx context.Context, out *output.Literal) (connectors.Prepared, error) {
+func prepareLiteral(ctx context.Context, out *output.Literal) (prepared connectors.Prepared, err error) {
+	err = out.WhileBusy(func() (err error) {
+		prepared, err = prepareLiteralOnce(ctx, out)
+		return err
+	})
+
+	return prepared, err
+}
+
+func prepareLiteralOnce(ctx context.Context, out *output.Literal) (connectors.Prepared, error) {
 	db, err := out.DB.Connect()
 	if err != nil {
 		return nil, out.WrapError("connect", err)
@@ -96,7 +105,12 @@ func (l *literalLookup) WriteReply(ctx context.Context, batch *message.Batch, i,
 
 	errs := make([]error, j-i)
 	for n := l.askTogether(ctx, batch, i, j, replies); n < j; n++ {
-		found, err := l.ask(ctx, batch, n)
+		var found bool
+		err := l.out.WhileBusy(func() (err error) {
+			found, err = l.ask(ctx, batch, n)
+			return err
+		})
+
 		switch {
 		case errors.Is(err, errUnencodable), errors.Is(err, repeated.ErrName), l.out.DB.IsRefusal(err):
 			errs[n-i] = err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -63,6 +64,17 @@ func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
 	}
 
 	return o, nil
+}
+
+// WhileBusy repeats try while another session locks the database, for at most config.LockTimeout. The connection
+// waits only briefly each time, because nothing can interrupt it then.
+func (o *Literal) WhileBusy(try func() error) error {
+	for started := time.Now(); ; {
+		err := try()
+		if err == nil || !o.DB.IsBusy(err) || time.Since(started) > config.LockTimeout {
+			return err
+		}
+	}
 }
 
 // FindLock tells a run why its write waits. SQLite says so itself, when the write gives up.

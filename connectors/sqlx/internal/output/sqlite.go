@@ -22,7 +22,7 @@ import (
 type sqliteDatabase struct{ writer, store *sqlite.Config }
 
 // busyTimeout is how long a connection waits for a lock without an interruption, see
-// literalWriter.retryBusy.
+// Literal.WhileBusy.
 const busyTimeout = 100 * time.Millisecond
 
 func newSQLite(cfg *config.Endpoint, spec *route.Spec) (Database, error) {

@@ -17,7 +17,7 @@ func (w *literalWriter) server() create.Server { return create.Literal(w.sink.Di
 
 func (w *literalWriter) presentTarget(ctx context.Context, isStale bool) (*encode.Target, error) {
 	if known := w.plan.Load(); known != nil && !isStale {
-		err := w.whileBusy(func() error { return w.checkShape(ctx) })
+		err := w.sink.WhileBusy(func() error { return w.checkShape(ctx) })
 		if err == nil {
 			return known.target, nil
 		}
@@ -28,7 +28,7 @@ func (w *literalWriter) presentTarget(ctx context.Context, isStale bool) (*encod
 	}
 
 	var plan *literalPlan
-	err := w.whileBusy(func() (err error) {
+	err := w.sink.WhileBusy(func() (err error) {
 		plan, err = w.sink.newPlan(ctx, w.conn)
 		return err
 	})

@@ -134,7 +134,7 @@ func (w *literalWriter) FindIDs(ctx context.Context, ids []string) (known []stri
 	for chunk := range slices.Chunk(ids, idsPerStatement) {
 		query := append(appendIDs([]byte("SELECT id FROM "+tx.InboxTable+" WHERE scope = "+scope+" AND id IN ("), "", chunk, "", w.sink.Dialect), ')')
 		var id string
-		err := w.whileBusy(func() error { // after a rollback, another writer may have the lock
+		err := w.sink.WhileBusy(func() error { // after a rollback, another writer may have the lock
 			return sqlrows.Query(ctx, w.conn, encode.ViewString(query)).Each([]any{&id}, func() { known = append(known, id) })
 		})
 		if err != nil {

@@ -87,6 +87,10 @@ func (s *literalSink) Close() error { return errors.Join(s.store.Close(), s.Lite
 
 // Check implements connectors.Sink. It prepares the statements and writes nothing.
 func (s *literalSink) Check(ctx context.Context) error {
+	return s.WhileBusy(func() error { return s.checkOnce(ctx) })
+}
+
+func (s *literalSink) checkOnce(ctx context.Context) error {
 	prepared, err := s.newPrepared(ctx)
 	if lacksLetterTable(err) {
 		return nil
@@ -102,7 +106,16 @@ func (s *literalSink) Check(ctx context.Context) error {
 
 // Prepare implements connectors.Sink. It connects and looks at the tables, without taking a
 // lock. It creates a missing queue.
-func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {
+func (s *literalSink) Prepare(ctx context.Context, _ connectors.Partition) (prepared connectors.Prepared, err error) {
+	err = s.WhileBusy(func() (err error) {
+		prepared, err = s.prepareOnce(ctx)
+		return err
+	})
+
+	return prepared, err
+}
+
+func (s *literalSink) prepareOnce(ctx context.Context) (connectors.Prepared, error) {
 	p, err := s.prepareWithLetterTable(ctx)
 	if err != nil {
 		return nil, err

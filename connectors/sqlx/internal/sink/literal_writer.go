@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
@@ -160,19 +159,9 @@ func (w *literalWriter) exec(ctx context.Context, statement string) error {
 	return err
 }
 
-// retryBusy repeats a statement while another session locks the database. The connection
-// waits only briefly each time, because nothing can interrupt it then.
+// retryBusy repeats a statement while another session locks the database.
 func (w *literalWriter) retryBusy(ctx context.Context, statement string) error {
-	return w.whileBusy(func() error { return w.exec(ctx, statement) })
-}
-
-func (w *literalWriter) whileBusy(try func() error) error {
-	for started := time.Now(); ; {
-		err := try()
-		if err == nil || !w.sink.DB.IsBusy(err) || time.Since(started) > config.LockTimeout {
-			return err
-		}
-	}
+	return w.sink.WhileBusy(func() error { return w.exec(ctx, statement) })
 }
 
 // Rollback implements tx.Inbox. It also works after ctx has ended, since an open transaction

@@ -112,7 +112,7 @@ func (w *literalWriter) CheckTable() error {
 	}
 
 	return w.withConnection(context.Background(), func(ctx context.Context) error {
-		if err := w.whileBusy(func() error { return w.checkShape(ctx) }); err != nil {
+		if err := w.sink.WhileBusy(func() error { return w.checkShape(ctx) }); err != nil {
 			return w.wrapError(opCheckTable, err)
 		}
 

@@ -122,7 +122,7 @@ func (w *literalWriter) openTable(ctx context.Context, cfg *config.Endpoint, cla
 	sink := &literalSink{Literal: &out}
 
 	var rows *literalPlan
-	err := w.whileBusy(func() (err error) {
+	err := w.sink.WhileBusy(func() (err error) {
 		rows, err = sink.newPlan(ctx, w.conn)
 		return err
 	})
@@ -141,7 +141,7 @@ func (w *literalWriter) lookUpTable(ctx context.Context, name dialect.TableName)
 
 func (w *literalWriter) queryPairs(ctx context.Context, query string, args ...any) (pairs [][2]string, err error) {
 	var pair [2]string
-	err = w.whileBusy(func() error {
+	err = w.sink.WhileBusy(func() error {
 		return sqlrows.Query(ctx, w.conn, query, args...).Each([]any{&pair[0], &pair[1]}, func() { pairs = append(pairs, pair) })
 	})
 
