@@ -21,6 +21,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/checkpoint"
+	filestore "github.com/mqbridge/mqb/checkpoint/file"
 	"github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
@@ -275,7 +276,7 @@ func (w *world) registry() *connectors.Registry {
 				},
 			}, nil
 		},
-	}}, middleware.Types())
+	}}, middleware.Types()).WithStores(filestore.Type())
 }
 
 type database struct{ w *world }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -43,7 +44,51 @@ func TestAnAppendedFileIsCutUnlessItsInputHasAGap(t *testing.T) {
 		if got := read(); got != committed {
 			w.t.Errorf("the file has %q, want %q", got, committed)
 		}
+
+		if saved := savedEnds(w, path); len(saved) > 0 {
+			w.t.Errorf("saved %q, which was never committed", saved)
+		}
 	})
+}
+
+// A queue or a drop folder reports no gap, and can't send its records again.
+func TestARestoredStoreCostsNoCommittedLineOfAnAppendedFile(t *testing.T) {
+	inFolder(t, func(f *folder) {
+		path, store, backup := filepath.Join(f.t.TempDir(), "out"), f.t.TempDir(), f.t.TempDir()
+		f.start("a")
+		f.append(0, "1\n2\n")
+		f.applyRoute("r", fmt.Sprintf("checkpoint_store: %q, input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", "file://"+store, f.path(0), path))
+		f.pass(20 * time.Second)
+		f.must(os.CopyFS(backup, os.DirFS(store)))
+
+		f.append(0, "3\n4\n")
+		f.pass(20 * time.Second)
+		f.kill("a")
+
+		f.must(os.Truncate(f.path(0), 4))
+		f.must(os.RemoveAll(store))
+		f.must(os.Rename(backup, store))
+		f.pass(time.Minute)
+		f.start("a")
+		f.pass(time.Minute)
+
+		got, _ := os.ReadFile(path)
+		if saved := savedEnds(f.world, path); string(got) != "1\n2\n" || !slices.Equal(saved, []string{"3\n4\n"}) {
+			f.t.Errorf("the file has %q, and %q was saved", got, saved)
+		}
+	})
+}
+
+func savedEnds(w *world, path string) (ends []string) {
+	names, err := filepath.Glob(filepath.Join(filepath.Dir(path), ".out.mqb.cut-*"))
+	w.must(err)
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		w.must(err)
+		ends = append(ends, string(text))
+	}
+
+	return ends
 }
 
 // An operator moves a restored position back to where the file ends. Only a crash leaves a torn line.

@@ -57,10 +57,11 @@ type Appender struct {
 	buffer []byte
 	// length is the length of the file, as far as we wrote it. While a member is being written,
 	// it belongs to the packer.
-	length      int64
-	writtenBack int64        // bytes that the kernel was asked to write to the disk
-	packer      crypt.Packer // nil without compression and encryption
-	inMember    bool         // the packer has begun a member
+	length       int64
+	statedLength int64        // the length in the last State
+	writtenBack  int64        // bytes that the kernel was asked to write to the disk
+	packer       crypt.Packer // nil without compression and encryption
+	inMember     bool         // the packer has begun a member
 
 	keyFingerprints map[string]string // see appendState.Keys
 
@@ -71,6 +72,7 @@ type Appender struct {
 var (
 	_ connectors.StatefulWriter = (*Appender)(nil)
 	_ connectors.CommitPacer    = (*Appender)(nil)
+	_ connectors.CommitObserver = (*Appender)(nil)
 )
 
 // CommitInterval implements connectors.CommitPacer.
@@ -252,7 +254,7 @@ func (w *Appender) State(ctx context.Context) ([]byte, error) {
 		}
 	}
 
-	w.dirty, w.nameDirty = false, false
+	w.dirty, w.nameDirty, w.statedLength = false, false, w.length
 	hook.At("append.synced")
 	st := appendState{V: 1, Path: disk.HashOf(w.path), Codec: w.codec, Device: uint64(w.stat.Dev), Inode: w.stat.Ino, Length: w.length, Unterminated: w.unterminated}
 	st.Columns, st.Keys = w.encoder.Columns(), w.keyFingerprints

@@ -28,7 +28,6 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/rewind"
 	"github.com/mqbridge/mqb/internal/version"
@@ -300,6 +299,7 @@ func (w *Appender) restoreFile(ctx context.Context, state *appendState, own owne
 
 	if state == nil {
 		w.length = size
+		w.noteCommitted(size)
 		return w.inspectFile(size)
 	}
 
@@ -328,20 +328,6 @@ func (w *Appender) endsWithRecord(size int64) bool {
 
 	isUnterminated, inQuotes, err := w.encoder.InspectEnd(text)
 	return err == nil && !isUnterminated && !inQuotes
-}
-
-func (w *Appender) cut(size, committed int64) error {
-	if w.claim.Log != nil {
-		w.claim.Log.Info("cut off uncommitted bytes of the output file", "file", w.path, "bytes", size-committed)
-	}
-
-	if err := w.file.Truncate(committed); err != nil {
-		return w.wrapError("cut", err)
-	}
-
-	w.dirty = true
-	hook.At("append.cut")
-	return nil
 }
 
 // openEnd returns as much text as it takes to judge the end of the file.

@@ -13,7 +13,8 @@
 //
 // A stopped process keeps the lock until it dies, and its successor waits. A manifest beside the file names its
 // one partition, since the truncation by a second one would remove the first one's rows. A shorter file or
-// another inode stops the partition.
+// another inode stops the partition. After each commit, the file gets its committed length as an extended
+// attribute. If the record has less, its store was restored, and the next owner saves what it cuts off.
 //
 // For Parquet and Avro, these steps apply to a hidden spool of whole files. To make the records visible:
 //

@@ -1,0 +1,86 @@
+package filesink
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/logging"
+)
+
+// committedAttribute is the extended attribute with a length of the file that is known to be committed. It may
+// lag behind the record. If it is ahead, the record's store was restored.
+const committedAttribute = "user.mqb.committed"
+
+// Committed implements connectors.CommitObserver.
+func (w *Appender) Committed(context.Context) { w.noteCommitted(w.statedLength) }
+
+// noteCommitted ignores errors, since a file system may have no extended attributes.
+func (w *Appender) noteCommitted(length int64) {
+	_ = unix.Fsetxattr(int(w.file.Fd()), committedAttribute, strconv.AppendInt(nil, length, 10), 0)
+}
+
+// notedLength returns 0 if the file has no note.
+func (w *Appender) notedLength() int64 {
+	var text [20]byte
+	n, err := unix.Fgetxattr(int(w.file.Fd()), committedAttribute, text[:])
+	if err != nil {
+		return 0
+	}
+
+	length, _ := strconv.ParseInt(string(text[:n]), 10, 64)
+	return length
+}
+
+// cut returns the file to the length in the record. If more was committed once, it saves the end first: a queue or a
+// drop folder has forgotten those records, and won't send them again.
+func (w *Appender) cut(size, committed int64) error {
+	if w.notedLength() > committed {
+		saved, err := w.saveEnd(committed, size)
+		if err != nil {
+			return w.wrapError("save the end of", err)
+		}
+
+		if w.claim.Log != nil {
+			w.claim.Log.Warn("the position went back, so the later records of "+w.path+" were moved to "+saved+
+				" (keep that file if the input can't send them again, or else delete it)", logging.Surprise)
+		}
+	} else if w.claim.Log != nil {
+		w.claim.Log.Info("cut off uncommitted bytes of the output file", "file", w.path, "bytes", size-committed)
+	}
+
+	if err := w.file.Truncate(committed); err != nil {
+		return w.wrapError("cut", err)
+	}
+
+	w.noteCommitted(committed)
+	w.dirty = true
+	hook.At("append.cut")
+	return nil
+}
+
+// saveEnd copies the bytes between two offsets to a new file, and returns its path. The file is hidden, so that
+// the readers of the folder don't take it for output.
+func (w *Appender) saveEnd(from, to int64) (string, error) {
+	dir, prefix := filepath.Split(hiddenPath(w.path, "cut-"))
+	saved, err := os.CreateTemp(filepath.Clean(dir), prefix+"*")
+	if err != nil {
+		return "", err
+	}
+
+	_, err = io.Copy(saved, io.NewSectionReader(w.file, from, to-from))
+	err = errors.Join(err, saved.Chmod(os.FileMode(w.stat.Mode).Perm()), saved.Sync(), saved.Close(), durable.SyncDir(filepath.Dir(w.path)))
+	if err != nil {
+		_ = os.Remove(saved.Name())
+		return "", err
+	}
+
+	return saved.Name(), nil
+}
