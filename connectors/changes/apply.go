@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -172,7 +173,7 @@ type readerState struct {
 	mode        route.FilterMode
 	readsBroker bool
 
-	warnedOperation, warnedKey, warnedGuard, warnedMove, hasRemovals atomic.Bool
+	warnedOperation, warnedKey, warnedShortKey, warnedGuard, warnedMove, hasRemovals atomic.Bool
 
 	mu      sync.Mutex
 	sources []string // the first two tables that rows came from
@@ -248,10 +249,24 @@ func (r *Reader) useTable(table *message.Table) {
 		r.keyColumns = append(r.keyColumns, at)
 	}
 
+	r.warnOfShortKey(table)
 	r.findOwnTable(table)
 	if table.Name != "" {
 		r.noteSource(table.Schema, table.Name)
 	}
+}
+
+// warnOfShortKey warns once if the output's key is only a part of the source's. That may be meant, for
+// example to keep the latest order of each customer.
+func (r *Reader) warnOfShortKey(table *message.Table) {
+	hasOtherColumn := slices.ContainsFunc(r.keyColumns, func(c int) bool { return !slices.Contains(table.Key, c) })
+	missing := slices.IndexFunc(table.Key, func(c int) bool { return !slices.Contains(r.keyColumns, c) })
+	if len(r.key) == 0 || hasOtherColumn || missing < 0 || r.warnedShortKey.Swap(true) {
+		return
+	}
+
+	r.log.Warn(fmt.Sprintf("the output's key lacks %q of the key of %s, so rows that differ in that column may replace each other (add it to the key, unless you want that)",
+		table.Columns[table.Key[missing]].Name, table.QualifiedName()), logging.Surprise)
 }
 
 // noteSource remembers that the output gets rows of a table.

@@ -117,6 +117,22 @@ func TestAFieldThatWasComputedFromAMissingValueIsRefused(t *testing.T) {
 	}
 }
 
+func TestAPartOfTheSourceKeyGetsOneWarning(t *testing.T) {
+	batch := message.NewBatch()
+	batch.Append([]byte(`{"shop":1,"id":2,"mail":"m"}`), 0, 1)
+	batch.Describe(&message.Table{Name: "users", Columns: []message.Column{{Name: "shop"}, {Name: "id"}, {Name: "mail"}}, Key: []int{0, 1}}, message.OpInsert)
+
+	for key, want := range map[string]int{"id": 1, "id shop": 0, "mail": 0, "id computed": 0, "": 0} {
+		var log bytes.Buffer
+		reader := changes.NewReader(changes.ApplySettings{}, strings.Fields(key), slog.New(slog.NewTextHandler(&log, nil)))
+		oldKeyOf(reader, batch)
+		oldKeyOf(reader.Clone(), batch)
+		if n := strings.Count(log.String(), `lacks \"shop\" of the key of users`); n != want {
+			t.Errorf("key %q: %d warnings: %s", key, n, &log)
+		}
+	}
+}
+
 func TestAKeyWithoutOldValuesGetsOneWarning(t *testing.T) {
 	var log bytes.Buffer
 	reader := changes.NewReader(changes.ApplySettings{}, []string{"mail"}, slog.New(slog.NewTextHandler(&log, nil)))
