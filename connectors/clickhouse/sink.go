@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -109,14 +110,15 @@ func (s *sink) openWriter(_ context.Context, claim connectors.Claim) (connectors
 // writer is a connectors.AheadWriter and a connectors.ConcurrentWriter.
 type writer struct {
 	*sink
-	claim      connectors.Claim
-	identity   message.Identity
-	spare      sync.Pool // of *rows
-	ahead      sync.Map  // from span to *rows
-	target     atomic.Pointer[target]
-	dropped    connectors.DroppedLog
-	hasWarned  atomic.Bool // of a change that it can't apply
-	hasKeptRow atomic.Bool // despite a removal
+	claim         connectors.Claim
+	identity      message.Identity
+	spare         sync.Pool // of *rows
+	ahead         sync.Map  // from span to *rows
+	target        atomic.Pointer[target]
+	dropped       connectors.DroppedLog
+	hasWarned     atomic.Bool // of a change that it can't apply
+	hasKeptRow    atomic.Bool // despite a removal
+	hasViewFailed atomic.Bool
 	// tooLarge has the tokens of inserts that the present write has split. A retry must split them too,
 	// or it would repeat the parts that have arrived under another token.
 	tooLarge sync.Map
@@ -211,7 +213,7 @@ func (w *writer) insertAll(ctx context.Context, batch *message.Batch, r *rows, r
 	return nil
 }
 
-// insert inserts rows [i, j). The server refuses an insert as a whole.
+// insert inserts rows [i, j). The server refuses an insert as a whole, unless a materialized view does that.
 func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j int) error {
 	token, replacing := w.token(batch, r.messages[i:j]), r.encoder.target.replacing
 	if replacing != nil {
@@ -246,6 +248,8 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 	clause, body := w.requestFor(r, i, j)
 	parameters.Set("query", "INSERT INTO "+w.config.tableName()+" "+clause)
 	err := clickhouse.Finish(w.inserts.Post(ctx, parameters, body))
+	w.warnOfFailedView(err)
+
 	switch {
 	case err == nil:
 		return nil
@@ -259,6 +263,16 @@ func (w *writer) insert(ctx context.Context, batch *message.Batch, r *rows, i, j
 	}
 
 	return w.wrapError("insert into "+w.config.Table, err)
+}
+
+// warnOfFailedView warns once of repeats that can't be avoided: the table has the rows and the view lacks them,
+// and no insert reaches the view alone.
+func (w *writer) warnOfFailedView(err error) {
+	server, ok := errors.AsType[*clickhouse.ServerError](err)
+	if ok && strings.Contains(server.Text, "while pushing to view") && !w.hasViewFailed.Swap(true) {
+		w.claim.Log.Warn("a materialized view of "+w.config.Table+" has refused an insert, whose rows the table and its other views may now get several times "+
+			"(make the view accept every row, for example with toInt32OrNull)", "error", err, logging.Surprise)
+	}
 }
 
 // token names the records of an insert. Tables that keep tokens drop a repeated insert. Without
