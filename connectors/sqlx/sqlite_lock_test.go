@@ -4,8 +4,10 @@ package sqlx_test
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx"
@@ -84,5 +86,23 @@ func TestOutputsAndLookupsWaitForASlowCommitInSQLite(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+func TestADeadlineThatEndsTheWaitForSQLiteNamesTheLock(t *testing.T) {
+	t.Parallel()
+	db := databases["SQLite"](t)
+	db.exec(t, "CREATE TABLE t (id int)")
+	sink := newSink(t, sqlx.Config{URL: db.url, InsertQuery: keyed})
+	defer sink.Close()
+
+	if _, err := db.open(t).ExecContext(t.Context(), "BEGIN EXCLUSIVE"); err != nil {
+		t.Fatal(err)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	if err := sink.Check(ctx); err == nil || !strings.Contains(err.Error(), "database is locked") {
+		t.Error(err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"time"
 
@@ -69,11 +70,18 @@ func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
 // WhileBusy repeats try while another session locks the database, for at most config.LockTimeout. The connection
 // waits only briefly each time, because nothing can interrupt it then.
 func (o *Literal) WhileBusy(try func() error) error {
+	var busy error
 	for started := time.Now(); ; {
 		err := try()
+		if busy != nil && errors.Is(err, context.DeadlineExceeded) {
+			return fmt.Errorf("%w; until then: %s", err, busy.Error())
+		}
+
 		if err == nil || !o.DB.IsBusy(err) || time.Since(started) > config.LockTimeout {
 			return err
 		}
+
+		busy = err
 	}
 }
 
