@@ -23,7 +23,10 @@ func (s *Store) probe(ctx context.Context, key string, mustConfirm bool, read fu
 
 		tag, err := conn.Exec(ctx, s.insertProbe, key)
 		if err == nil && read != nil {
-			err = read(ctx, conn)
+			// The read must not see the probe's record.
+			if _, err = conn.Exec(ctx, "ROLLBACK TO probe"); err == nil {
+				err = read(ctx, conn)
+			}
 		}
 
 		if err != nil {
@@ -44,16 +47,16 @@ func (s *Store) probe(ctx context.Context, key string, mustConfirm bool, read fu
 	return isAbsent, err
 }
 
-// readRows runs a query that locks nothing. Its rows are current, unless the caller accepts old ones.
-func (s *Store) readRows(ctx context.Context, visit func(pgx.Rows) error, query string, args ...any) error {
+// readRows runs a query for a key or a prefix, and locks nothing. Its rows are current, unless the caller accepts old ones.
+func (s *Store) readRows(ctx context.Context, visit func(pgx.Rows) error, query, prefix string) error {
 	if staleread.IsAllowed(ctx) {
-		_, err := s.db.Rows(ctx, visit, query, args...)
+		_, err := s.db.Rows(ctx, visit, query, prefix)
 		return err
 	}
 
-	// With a random key, probes don't wait for each other.
-	_, err := s.probe(ctx, rand.Text(), true, func(ctx context.Context, conn *dial.Conn) error {
-		rows, _ := conn.Query(ctx, query, args...) // rows has the error
+	// With a random key, probes don't wait for each other. Row-level security may allow only keys with the prefix.
+	_, err := s.probe(ctx, prefix+rand.Text(), true, func(ctx context.Context, conn *dial.Conn) error {
+		rows, _ := conn.Query(ctx, query, prefix) // rows has the error
 		defer rows.Close()
 
 		for rows.Next() {

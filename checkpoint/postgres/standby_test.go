@@ -69,6 +69,18 @@ func TestConfirmedReadsNeedNoDeleteAndWorkThroughPgBouncer(t *testing.T) {
 	}
 }
 
+func TestConfirmedReadsStayWithinTheKeysOfARole(t *testing.T) {
+	t.Parallel()
+	url := harness.StartPostgres(t).URL("postgres")
+	oldanswers.Begin(t, open(t, url))
+
+	harness.PostgresExec(t, url, `CREATE ROLE app; GRANT ALL ON mqb_checkpoints TO app; ALTER TABLE mqb_checkpoints ENABLE ROW LEVEL SECURITY;
+		CREATE POLICY own ON mqb_checkpoints USING (key LIKE 'c/%'); ALTER ROLE CURRENT_USER SET role = app`)
+	if entries, err := open(t, url+"?application_name=app").List(t.Context(), "c/"); err != nil || len(entries) != 1 {
+		t.Errorf("got %d entries and %v, want only the record", len(entries), err)
+	}
+}
+
 func TestACommitWhoseWaitForTheStandbyIsCanceledFails(t *testing.T) {
 	t.Parallel()
 	url := harness.StartPostgres(t).URL("postgres")
