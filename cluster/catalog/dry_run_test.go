@@ -79,6 +79,11 @@ func TestOnlyADryRunAcceptsTheRecordsOfAReadOnlyServer(t *testing.T) {
 			t.Errorf("a dry %s on a deposed primary: %v", name, err)
 		}
 
+		fixture.store = unconfirmedStore{store, cause.Mark(errors.New("permission denied"), cause.Cause{Kind: cause.Permission})}
+		if err := run(true); err != nil {
+			t.Errorf("a dry %s of a user who may only read: %v", name, err)
+		}
+
 		fixture.store = unconfirmedStore{store, readOnly}
 		if err := run(true); err != nil {
 			t.Errorf("a dry %s on a replica: %v", name, err)
