@@ -486,24 +486,10 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 	return nil
 }
 
-// loadDisplaced gives the writer the rows that were waiting for a new key at the position.
-func (l *openLeg) loadDisplaced() {
-	rows := displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
-	removal.SetDisplaced(&l.claim.Removals, rows)
-
-	// A taken key is normal among deleted rows that stay, and a new copy would destroy those.
-	if output, ok := l.Endpoint.Config.(route.DeleteIgnorer); ok && output.IgnoresDeletes() {
-		for _, table := range rows.ForgetOverflows() {
-			l.claim.Log.Warn("the route restarted while one transaction moved thousands of rows to taken keys, so a row that swapped its key may be lost "+
-				"(if rows swapped keys, compare the table with its source)", "table", table)
-		}
-	}
-}
-
 // openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
 func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
-	l.loadDisplaced()
+	removal.SetDisplaced(&l.claim.Removals, displaced.Load(l.claim.Leg, l.claim.Record.Displaced))
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
 		return err

@@ -123,6 +123,14 @@ func TestASwapSurvivesIfMongoDBGetsItsFirstChangeAgain(t *testing.T) {
 
 // No rows swap keys, but thousands take those of deleted rows that the output keeps.
 func TestKeptRowsDoNotStopARouteThatRestartsAmongManyMoves(t *testing.T) {
+	t.Run("deleted", func(t *testing.T) { moveOntoKeptRows(t, "on_delete", "DELETE FROM %[1]s WHERE id <= 2200") })
+	t.Run("truncated", func(t *testing.T) {
+		moveOntoKeptRows(t, "on_truncate", "TRUNCATE %[1]s; INSERT INTO %[1]s SELECT n, n, '' FROM generate_series(2201, 4400) n")
+	})
+}
+
+func moveOntoKeptRows(t *testing.T, ignored, removal string) {
+	t.Helper()
 	h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
 	database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
 	t.Cleanup(func() { database.drop(t, h.name) })
@@ -130,11 +138,11 @@ func TestKeptRowsDoNotStopARouteThatRestartsAmongManyMoves(t *testing.T) {
 
 	input, _ := h.input(t, h.name)
 	output, read := swapTarget(sqliteSystem, "")(t, h.name+"_copy")
-	output["sqlx"].(settings)["on_delete"] = "ignore"
+	output["sqlx"].(settings)[ignored] = "ignore"
 	clusters := []*localCluster{newLocalCluster(t, settings{h.name: settings{"input": input, "output": output, "exit_on_empty": true, "max_record_bytes": 2000}})}
 	runClusters(t, clusters)
 
-	database.execute(t, "DELETE FROM "+h.name+" WHERE id <= 2200", "UPDATE "+h.name+" SET id = id - 2200, note = repeat('x', 3000 * (qty / 4400))")
+	database.execute(t, fmt.Sprintf(removal, h.name), "UPDATE "+h.name+" SET id = id - 2200, note = repeat('x', 3000 * (qty / 4400))")
 	if report := runClusters(t, clusters); len(read()) != 2201 {
 		t.Fatalf("the first run has left %d rows, after %v", len(read()), report.failures)
 	}
