@@ -131,7 +131,7 @@ var mutants = []mutant{
 		`if err := w.file.Truncate(committed); err != nil {`, `if err := error(nil); err != nil {`,
 		"connectors/file", "TestATornTailIsCutOffAtRestart"},
 	{"append: committed lines are saved before a cut", "connectors/file/internal/filesink/append_cut.go",
-		`if w.notedLength() > committed {`, `if false {`,
+		`if mustSave {`, `if false {`,
 		"test/system/status", "TestARestoredStoreCostsNoCommittedLineOfAnAppendedFile"},
 	{"append: the file of the record and no other", "connectors/file/internal/filesink/append_open.go",
 		`case !state.describesFile(w.stat):`, `case false:`,

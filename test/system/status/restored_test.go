@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,26 +55,19 @@ func TestAnAppendedFileIsCutUnlessItsInputHasAGap(t *testing.T) {
 // A queue or a drop folder reports no gap, and can't send its records again.
 func TestARestoredStoreCostsNoCommittedLineOfAnAppendedFile(t *testing.T) {
 	inFolder(t, func(f *folder) {
-		path, store, backup := filepath.Join(f.t.TempDir(), "out"), f.t.TempDir(), f.t.TempDir()
-		f.start("a")
-		f.append(0, "1\n2\n")
-		f.applyRoute("r", fmt.Sprintf("checkpoint_store: %q, input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", "file://"+store, f.path(0), path))
-		f.pass(20 * time.Second)
-		f.must(os.CopyFS(backup, os.DirFS(store)))
-
-		f.append(0, "3\n4\n")
+		path, restore := startAppending(f)
+		f.append(0, "4\n5\n")
 		f.pass(20 * time.Second)
 		f.kill("a")
 
-		f.must(os.Truncate(f.path(0), 4))
-		f.must(os.RemoveAll(store))
-		f.must(os.Rename(backup, store))
+		f.must(os.Truncate(f.path(0), 6))
+		restore()
 		f.pass(time.Minute)
 		f.start("a")
 		f.pass(time.Minute)
 
 		got, _ := os.ReadFile(path)
-		if saved := savedEnds(f.world, path); string(got) != "1\n2\n" || !slices.Equal(saved, []string{"3\n4\n"}) {
+		if saved := savedEnds(f.world, path); string(got) != "1\n2\n3\n" || !slices.Equal(saved, []string{"4\n5\n"}) {
 			f.t.Errorf("the file has %q, and %q was saved", got, saved)
 		}
 	})
@@ -91,31 +85,57 @@ func savedEnds(w *world, path string) (ends []string) {
 	return ends
 }
 
-// An operator moves a restored position back to where the file ends. Only a crash leaves a torn line.
-func TestASetPositionKeepsTheWholeLinesOfAnAppendedFile(t *testing.T) {
-	for tail, kept := range map[string]string{"4\n5\n": "4\n5\n", "4\n5": ""} {
-		t.Run(tail, func(t *testing.T) {
+// An operator moves a restored position to where the file ends. After a crash, the input sends the uncommitted lines again.
+func TestASetPositionKeepsOnlyTheCommittedLinesOfAnAppendedFile(t *testing.T) {
+	for name, test := range map[string]struct {
+		isRestored      bool
+		position, saved string
+	}{
+		"after a restore": {isRestored: true, position: "5"},
+		"after a crash":   {position: "3", saved: "4\n5\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
 			inFolder(t, func(f *folder) {
-				path := filepath.Join(f.t.TempDir(), "out")
-				f.start("a")
-				f.append(0, "1\n2\n3\n")
-				f.applyRoute("r", fmt.Sprintf("input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", f.path(0), path))
-				f.pass(20 * time.Second)
+				path, restore := startAppending(f)
 				partition := f.leases("a")[0].Partition
-				f.kill("a")
+				if test.isRestored {
+					f.append(0, "4\n5\n")
+					f.pass(20 * time.Second)
+					f.kill("a")
+					restore()
+				} else {
+					f.kill("a")
+					f.append(0, "4\n5\n")
+					f.must(os.WriteFile(path, []byte("1\n2\n3\n4\n5\n"), 0o600))
+				}
 
-				f.append(0, "4\n5\n6\n")
-				f.must(os.WriteFile(path, []byte("1\n2\n3\n"+tail), 0o600))
+				f.append(0, "6\n")
 				f.pass(time.Minute)
-				_, _, err := f.catalog.SetPosition(f.t.Context(), "r", partition, "5", false)
+				_, _, err := f.catalog.SetPosition(f.t.Context(), "r", partition, test.position, false)
 				f.must(err)
 				f.start("a")
 				f.pass(time.Minute)
 
-				if got, _ := os.ReadFile(path); string(got) != "1\n2\n3\n"+kept+"6\n" {
-					f.t.Errorf("the file has %q", got)
+				got, _ := os.ReadFile(path)
+				if saved := savedEnds(f.world, path); string(got) != "1\n2\n3\n4\n5\n6\n" || strings.Join(saved, "") != test.saved {
+					f.t.Errorf("the file has %q, and %q was saved", got, saved)
 				}
 			})
 		})
+	}
+}
+
+// startAppending lets node a copy three lines into a file. restore returns the store to that moment.
+func startAppending(f *folder) (path string, restore func()) {
+	path, store, backup := filepath.Join(f.t.TempDir(), "out"), f.t.TempDir(), f.t.TempDir()
+	f.start("a")
+	f.append(0, "1\n2\n3\n")
+	f.applyRoute("r", fmt.Sprintf("checkpoint_store: %q, input: {file: {path: %q, format: raw}}, output: {file: {path: %q, format: raw}}", "file://"+store, f.path(0), path))
+	f.pass(20 * time.Second)
+	f.must(os.CopyFS(backup, os.DirFS(store)))
+
+	return path, func() {
+		f.must(os.RemoveAll(store))
+		f.must(os.Rename(backup, store))
 	}
 }

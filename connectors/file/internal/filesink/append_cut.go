@@ -39,18 +39,18 @@ func (w *Appender) notedLength() int64 {
 	return length
 }
 
-// cut returns the file to the length in the record. If more was committed once, it saves the end first: a queue or a
-// drop folder has forgotten those records, and won't send them again.
-func (w *Appender) cut(size, committed int64) error {
-	if w.notedLength() > committed {
+// cut returns the file to the length in the record. With mustSave, the input may not send the later records again: a
+// queue forgets those that were committed once, and a new position can skip them.
+func (w *Appender) cut(size, committed int64, mustSave bool) error {
+	if mustSave {
 		saved, err := w.saveEnd(committed, size)
 		if err != nil {
 			return w.wrapError("save the end of", err)
 		}
 
 		if w.claim.Log != nil {
-			w.claim.Log.Warn("the position went back, so the later records of "+w.path+" were moved to "+saved+
-				" (keep that file if the input can't send them again, or else delete it)", logging.Surprise)
+			w.claim.Log.Warn("the position was restored or set, so the records after its commit were moved from "+w.path+" to "+saved+
+				" (keep that file if the input won't send them again, or else delete it)", logging.Surprise)
 		}
 	} else if w.claim.Log != nil {
 		w.claim.Log.Info("cut off uncommitted bytes of the output file", "file", w.path, "bytes", size-committed)

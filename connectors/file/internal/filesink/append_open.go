@@ -304,11 +304,12 @@ func (w *Appender) restoreFile(ctx context.Context, state *appendState, own owne
 	}
 
 	if size > state.Length {
-		if rewind.WasSet(ctx) && w.endsWithRecord(size) {
+		wasSet, wasRestored := rewind.WasSet(ctx), w.notedLength() > state.Length
+		if wasSet && wasRestored && w.endsWithRecord(size) {
 			return w.regressedError(fmt.Errorf("%s has %d bytes, but %d were committed", w.path, size, state.Length)) // the run then takes it as it is
 		}
 
-		if err := rewind.Do(ctx, func() error { return w.cut(size, state.Length) }); err != nil {
+		if err := rewind.Do(ctx, func() error { return w.cut(size, state.Length, wasSet || wasRestored) }); err != nil {
 			return err
 		}
 	}
