@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/mqbridge/mqb/internal/staleread"
 )
@@ -216,9 +217,14 @@ func fencesClaim(held Record, req ClaimRequest) bool {
 }
 
 // adviseOnRegressed names adopt only for a record with a position. Without one, an input may start after records that the output has lost.
-func adviseOnRegressed(old Record) string {
+func adviseOnRegressed(key string, old Record) string {
 	if old.Position.IsZero() {
 		return "restore the store, or reset the checkpoint"
+	}
+
+	// One of several outputs follows the route's record, which may be in another store.
+	if !strings.HasSuffix(key, "/out") {
+		return "restore the newer store, or move the partition back to this output's position with mqbctl checkpoint set, and then run mqbctl checkpoint adopt"
 	}
 
 	return "restore the newer store, or continue from this one with mqbctl checkpoint adopt, which writes later records again"
@@ -234,10 +240,10 @@ func checkFloor(store Store, req ClaimRequest, old Record, exists bool) error {
 	case floor.Store != store.Identity():
 		return fmt.Errorf("%w: the active store of this partition is %s, not %s (move it with mqbctl checkpoint adopt)", ErrForeign, floor.Store, store.Identity())
 	case !exists:
-		return fmt.Errorf("%w: no record, but version %d of epoch %d was claimed (%s)", ErrRegressed, floor.Version, floor.Epoch, adviseOnRegressed(old))
+		return fmt.Errorf("%w: no record, but version %d of epoch %d was claimed (%s)", ErrRegressed, floor.Version, floor.Epoch, adviseOnRegressed(req.Key, old))
 	case old.Version < floor.Version || old.Epoch < floor.Epoch:
 		return fmt.Errorf("%w: found version %d of epoch %d, but version %d of epoch %d was claimed (%s)",
-			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch, adviseOnRegressed(old))
+			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch, adviseOnRegressed(req.Key, old))
 	}
 
 	return nil

@@ -214,7 +214,7 @@ func (l OutputLeg) HasRequest() bool {
 
 // OutputCapabilities returns what the output of a route declares. A composed output runs
 // where all of its legs can. Its legs have positions of their own, so the position of a
-// single partition can't be set back.
+// single partition can't be set back beyond them.
 func OutputCapabilities(spec *Spec, types Types) SinkCapabilities {
 	var out SinkCapabilities
 	legs := spec.Outputs()

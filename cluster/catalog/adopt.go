@@ -213,12 +213,15 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 		resumes := "resumes from the older record: later records are written again"
 		if cl.Leg != route.LegOut {
 			resumes = "resumes where the route is: earlier records are not written again"
+			if source.Resume == route.ResumeAtPosition {
+				resumes += " (if this output has lost some, first move the partition back to its position with mqbctl checkpoint set)"
+			}
 		} else if cl.hasLostPosition() {
 			resumes = describeLateStart(entry, source, cl.Partition)
 		}
 
 		if rec.SinkState != nil {
-			resumes += "; an appended file is first cut to its older length, so copy it if the input no longer has those records"
+			resumes += "; an appended file is first cut to its older length, but a Parquet or Avro file needs mqbctl checkpoint set"
 		}
 
 		switch {

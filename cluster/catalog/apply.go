@@ -444,7 +444,7 @@ func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def defi
 	if before != after {
 		way := "move it with mqbctl checkpoint adopt --store and apply again"
 		if old.sink.Repeat == route.RepeatByTransaction || def.sink.Repeat == route.RepeatByTransaction {
-			way = "run the old and the new output in a fanout first, then remove the old one"
+			way = "if both lead to the same database, keep the old address; otherwise run the old and the new output in a fanout first, then remove the old one"
 		}
 
 		return &Refusal{Route: name, Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after), Hint: way + ", or " + hint}

@@ -36,8 +36,9 @@ func (seekingSource) Seek(context.Context, connectors.Partition, string) (messag
 	return message.Position{Sort: message.SortKey(5)}, nil
 }
 
-func TestOnlyADryRunAcceptsTheRecordsOfAReadOnlyServer(t *testing.T) {
-	t.Parallel()
+// newSeekingFixture has the route r with the claimed partition p0, whose input takes any position as 5.
+func newSeekingFixture(t *testing.T) *fixture {
+	t.Helper()
 	fixture := newFixture(t)
 	fixture.cfg.Registry = connectors.NewRegistry([]connectors.Type{{
 		EndpointType: route.EndpointType{
@@ -56,6 +57,12 @@ func TestOnlyADryRunAcceptsTheRecordsOfAReadOnlyServer(t *testing.T) {
 	fixture.createClaim(t, fixture.readRoute(t, "r"), "p0", 1)
 	putKey(t, fixture.c, fixture.keys.Partition("r", "p0"), string(lease.Encode(lease.Partition{ID: "p0"})))
 
+	return fixture
+}
+
+func TestOnlyADryRunAcceptsTheRecordsOfAReadOnlyServer(t *testing.T) {
+	t.Parallel()
+	fixture := newSeekingFixture(t)
 	commands := map[string]func(isDryRun bool) error{
 		"set": func(isDryRun bool) error {
 			_, _, err := fixture.SetPosition(t.Context(), "r", "p0", "5", isDryRun)

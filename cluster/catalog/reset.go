@@ -251,7 +251,7 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	for i, cp := range reset {
-		_, err := c.replaceRecord(ctx, store, entry, cp, func(checkpoint.Record) bool { return false }, func(old checkpoint.Record) (checkpoint.Record, error) {
+		err := c.overrideRecord(ctx, store, entry, cp, func(old checkpoint.Record) (checkpoint.Record, error) {
 			reset[i].Record = old
 			if err := checkNoPromise(entry, old); err != nil && def.sink.MatchesParts {
 				return old, err // the run has committed since the first check

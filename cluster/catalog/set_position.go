@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +45,11 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 			return err
 		}
 
-		if before, err = recordsOf(entry, all, partition); err != nil {
+		if before, err = recordsOf(entry, all, partition); errors.Is(err, ErrNotFound) {
+			before, err = c.findLostRecord(ctx, store, entry, partition, err)
+		}
+
+		if err != nil {
 			return err
 		}
 
@@ -53,15 +58,24 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 		}
 
 		// Legs follow the route's record when they are claimed. One that is ahead must stay there.
+		hasRestoredLeg := false
 		if def.isComposed() {
-			if err := c.checkLegPositions(ctx, entry, partition, at); err != nil {
+			if hasRestoredLeg, err = c.checkLegPositions(ctx, entry, partition, at); err != nil {
 				return err
 			}
 		}
 
+		check := func(old checkpoint.Record) error {
+			if hasRestoredLeg {
+				return nil // the other legs skip what they have written
+			}
+
+			return checkPosition(entry, def, old, at)
+		}
+
 		before = slices.DeleteFunc(before, func(cp Checkpoint) bool { return cp.Leg != route.LegOut })
 		for _, cp := range before {
-			if err := checkPosition(entry, def, cp.Record, at); err != nil {
+			if err := check(cp.Record); err != nil {
 				return err
 			}
 		}
@@ -71,9 +85,9 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 		}
 
 		for i, cp := range before {
-			_, err := c.replaceRecord(ctx, store, entry, cp, func(checkpoint.Record) bool { return false }, func(old checkpoint.Record) (checkpoint.Record, error) {
+			err := c.overrideRecord(ctx, store, entry, cp, func(old checkpoint.Record) (checkpoint.Record, error) {
 				before[i].Record = old
-				if err := checkPosition(entry, def, old, at); err != nil {
+				if err := check(old); err != nil {
 					return old, err // the run may have committed since the first check
 				}
 
@@ -95,6 +109,18 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 	return before, at, err
 }
 
+// findLostRecord returns an empty record for a partition that has claimed one in store. Otherwise it returns notFound.
+func (c *Catalog) findLostRecord(ctx context.Context, store checkpoint.Store, entry Entry, partition string, notFound error) ([]Checkpoint, error) {
+	claims, err := c.listClaims(ctx, store, entry)
+	for _, cl := range claims {
+		if cl.Partition == partition && cl.Leg == route.LegOut && (cl.exists || cl.mark.Store == store.Identity()) {
+			return []Checkpoint{cl.Checkpoint}, nil
+		}
+	}
+
+	return nil, cmp.Or(err, notFound)
+}
+
 // keepDecisions keeps what earlier runs did with the records after the new position, if it moves forward.
 func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
 	if next.Position.Compare(old.Position) < 0 {
@@ -108,11 +134,12 @@ func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
 	}
 }
 
-// checkLegPositions refuses a position that all legs have passed, or that is inside a promised part.
-func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition string, at message.Position) error {
+// checkLegPositions refuses a position that all legs have passed, or that is inside a promised part. It reports
+// whether a leg is behind the route's record. Legs commit first, so only a restore of its store does that.
+func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition string, at message.Position) (hasRestoredLeg bool, _ error) {
 	all, _, err := c.Checkpoints(ctx, entry.Name)
 	if err != nil {
-		return err
+		return false, err
 	}
 
 	records := map[string]checkpoint.Record{}
@@ -131,17 +158,21 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 		record := records[leg.Record] // zero if its store is down
 		positions = append(positions, record.Position)
 		if end := record.PromisedEnd(); record.Position.Compare(at) < 0 && at.Compare(end) < 0 {
-			return refuseBefore(entry, "output "+leg.Name+" has promised a part", end)
+			return false, refuseBefore(entry, "output "+leg.Name+" has promised a part", end)
 		}
 	}
 
-	if positions != nil {
-		if slowest := slices.MinFunc(positions, message.Position.Compare); at.Compare(slowest) < 0 {
-			return refuseBefore(entry, "its outputs skip the records that they have written", slowest)
-		}
+	if positions == nil {
+		return false, nil
 	}
 
-	return nil
+	slowest := slices.MinFunc(positions, message.Position.Compare)
+	if at.Compare(slowest) < 0 {
+		return false, refuseBefore(entry, "its outputs skip the records that they have written", slowest)
+	}
+
+	isIncomplete := slices.ContainsFunc(all, func(cp Checkpoint) bool { return cp.Err != nil })
+	return !isIncomplete && slowest.Compare(records[route.LegOut].Position) < 0, nil
 }
 
 func refuseBefore(entry Entry, reason string, first message.Position) error {
