@@ -23,7 +23,20 @@ func (s *Spec) RemovalsOf(output OutputLeg) *removal.Output {
 
 	return &removal.Output{
 		SelectsRows: leg.firstSelector() >= 0, GetsRemovals: leg.firstRemover() >= 0, Guard: leg.guard(legs), Keeps: leg.steps.keeps, KeyFields: leg.keyFields(),
+		MissesDeletes: leg.missesDeletes(legs),
 	}
+}
+
+// missesDeletes is false if the route divides the operations for one table, since another leg gets the deletes then.
+func (l changeLeg) missesDeletes(legs []changeLeg) bool {
+	for at := range l.steps {
+		if l.operationTestAt(at).rejectsDeletes() {
+			isDivided, _ := l.sharingBefore(at+1, legs)
+			return !isDivided
+		}
+	}
+
+	return false
 }
 
 // keyFields returns removal.Output.KeyFields.

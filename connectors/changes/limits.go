@@ -21,7 +21,7 @@ func (r *Reader) Within(claim connectors.Claim) *Reader {
 	}
 
 	// A taken key is normal among rows that stay after the source has lost them, and a new copy would destroy those.
-	if r.settings.IgnoresDeletes() || r.settings.OnTruncate == "ignore" {
+	if r.settings.IgnoresDeletes() || r.settings.OnTruncate == "ignore" || r.limits != nil && r.limits.MissesDeletes {
 		for _, table := range removal.Displaced(claim.Removals).Of(claim.Leg).ForgetOverflows() {
 			r.log.Warn("the route restarted while one transaction moved thousands of rows to taken keys, so a row that swapped its key may be lost "+
 				"(if rows swapped keys, compare the table with its source)", "table", table)

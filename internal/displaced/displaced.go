@@ -180,7 +180,8 @@ func (r *Rows) Take(name string, transaction Transaction, key []byte) (row any, 
 		return nil, false, nil
 	} else if from.lacksKeys {
 		return nil, false, fault.Permanent(fmt.Errorf("%s: %w", cmp.Or(name, "the output"), errTooMany),
-			"empty that table, and copy it again: set consume: capture_all, and run mqbctl checkpoint reset")
+			"if the table keeps rows that the source has deleted, set on_truncate: ignore until the route has caught up, and then compare them; "+
+				"otherwise empty it, set consume: capture_all, and run mqbctl checkpoint reset")
 	}
 
 	at := hash(key)

@@ -53,7 +53,9 @@ func (r Run) ForTable() Run {
 type Output struct {
 	// SelectsRows means that a condition reads the rows. GetsRemovals means that it may turn changes into deletes.
 	SelectsRows, GetsRemovals bool
-	Guard                     Guard
+	// MissesDeletes means that a condition rejects all deletes, as for an archive.
+	MissesDeletes bool
+	Guard         Guard
 	// Keeps reports whether a field of the input arrives with its name and its value. hasColumn means that
 	// it is still described in message.Row. Keeps may be nil.
 	Keeps func(field string, hasColumn bool) bool

@@ -123,13 +123,20 @@ func TestASwapSurvivesIfMongoDBGetsItsFirstChangeAgain(t *testing.T) {
 
 // No rows swap keys, but thousands take those of deleted rows that the output keeps.
 func TestKeptRowsDoNotStopARouteThatRestartsAmongManyMoves(t *testing.T) {
-	t.Run("deleted", func(t *testing.T) { moveOntoKeptRows(t, "on_delete", "DELETE FROM %[1]s WHERE id <= 2200") })
+	const deletion = "DELETE FROM %[1]s WHERE id <= 2200"
+	t.Run("deleted", func(t *testing.T) {
+		moveOntoKeptRows(t, deletion, func(output settings) { output["sqlx"].(settings)["on_delete"] = "ignore" })
+	})
+	t.Run("filtered", func(t *testing.T) {
+		moveOntoKeptRows(t, deletion, func(output settings) { output["steps"] = []settings{{"filter": `meta.postgres.operation != "delete"`}} })
+	})
 	t.Run("truncated", func(t *testing.T) {
-		moveOntoKeptRows(t, "on_truncate", "TRUNCATE %[1]s; INSERT INTO %[1]s SELECT n, n, '' FROM generate_series(2201, 4400) n")
+		moveOntoKeptRows(t, "TRUNCATE %[1]s; INSERT INTO %[1]s SELECT n, n, '' FROM generate_series(2201, 4400) n",
+			func(output settings) { output["sqlx"].(settings)["on_truncate"] = "ignore" })
 	})
 }
 
-func moveOntoKeptRows(t *testing.T, ignored, removal string) {
+func moveOntoKeptRows(t *testing.T, removal string, keepRows func(output settings)) {
 	t.Helper()
 	h, database := &history{name: newTableName(), source: postgresSystem}, judgeDatabase(t)
 	database.execute(t, "CREATE TABLE "+h.name+" (id int PRIMARY KEY DEFERRABLE, qty int, note text)", "ALTER TABLE "+h.name+" REPLICA IDENTITY FULL")
@@ -138,7 +145,7 @@ func moveOntoKeptRows(t *testing.T, ignored, removal string) {
 
 	input, _ := h.input(t, h.name)
 	output, read := swapTarget(sqliteSystem, "")(t, h.name+"_copy")
-	output["sqlx"].(settings)[ignored] = "ignore"
+	keepRows(output)
 	clusters := []*localCluster{newLocalCluster(t, settings{h.name: settings{"input": input, "output": output, "exit_on_empty": true, "max_record_bytes": 2000}})}
 	runClusters(t, clusters)
 
