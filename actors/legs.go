@@ -11,6 +11,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/restored"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -68,6 +70,12 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	switch source.Resume {
 	case route.ResumeAtPosition:
 		start = slowestPosition(claim.Record, records)
+		for i, leg := range legs {
+			if restored.IsBehind(claim.Record, previous[i], leg.claim.Record) {
+				return leg.describeError(fmt.Errorf("%w: its position is before that of the route (%s)", checkpoint.ErrRegressed, fault.RestoredLegAdvice))
+			}
+		}
+
 		counter, knows := connectors.As[connectors.RowCounter](rt.source)
 		for i, leg := range legs {
 			leg.rereads = leg.skipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.claim.Record.Position))
@@ -341,6 +349,7 @@ type singleOutput struct{ state, schema, displaced []byte }
 // startAt advances a leg whose position is before the route's, because it is new or was removed for a while.
 func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, single singleOutput) error {
 	next := l.claim.Record
+	next.WasSet = false
 	if previous.Record == "" || previous.Merged {
 		next.SinkState = nil // left by an older leg with this name; it would truncate what others have appended since
 	}

@@ -135,7 +135,8 @@ type Record struct {
 	// Displaced names the rows that have lost their key to another row, and whose own change comes after Position.
 	Displaced []byte `json:"displaced,omitempty"`
 	// WasSet means that an operator has set the position, and no run has started since. An output that
-	// doesn't match its SinkState is then taken as it is.
+	// doesn't match its SinkState is then taken as it is. In the record of one of several outputs, it means that
+	// an operator has accepted a position before the route's.
 	WasSet bool `json:"was_set,omitempty"`
 	// Verdicts lists records after Position that become dead letters. The decision is
 	// stored before it is carried out, so that it is made only once.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/staleread"
 )
 
@@ -222,9 +223,8 @@ func adviseOnRegressed(key string, old Record) string {
 		return "restore the store, or reset the checkpoint"
 	}
 
-	// One of several outputs follows the route's record, which may be in another store.
 	if !strings.HasSuffix(key, "/out") {
-		return "restore the newer store, or move the partition back to this output's position with mqbctl checkpoint set, and then run mqbctl checkpoint adopt"
+		return fault.RestoredLegAdvice
 	}
 
 	return "restore the newer store, or continue from this one with mqbctl checkpoint adopt, which writes later records again"

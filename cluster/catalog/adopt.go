@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/internal/recordmove"
+	"github.com/mqbridge/mqb/internal/restored"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -68,6 +69,10 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 		}
 
 		source := c.cfg.Registry.DeclaredInput(def.Spec).Source
+		if source.Resume == route.ResumeAtPosition {
+			markLegsBehind(claims)
+		}
+
 		var found []claim
 		for _, cl := range claims {
 			adoption, err := cl.planAdoption(entry, source, uid, cl.store.Identity())
@@ -105,6 +110,23 @@ type claim struct {
 	exists       bool
 	mark         *lease.Claimed
 	markRevision int64
+	isBehind     bool // see restored.IsBehind
+}
+
+func markLegsBehind(claims []claim) {
+	ofRoute := map[string]checkpoint.Record{}
+	for _, cl := range claims {
+		if cl.Leg == route.LegOut {
+			ofRoute[cl.Partition] = cl.Record
+		}
+	}
+
+	for i, cl := range claims {
+		record := ofRoute[cl.Partition]
+		claims[i].isBehind = slices.ContainsFunc(record.Legs, func(leg checkpoint.Leg) bool {
+			return leg.Record == cl.Leg && restored.IsBehind(record, leg, cl.Record)
+		})
+	}
 }
 
 // listAllClaims lists the claims in the stores of withAllStores. It leaves out records that an
@@ -214,7 +236,7 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 		if cl.Leg != route.LegOut {
 			resumes = "resumes where the route is: earlier records are not written again"
 			if source.Resume == route.ResumeAtPosition {
-				resumes += " (if this output has lost some, first move the partition back to its position with mqbctl checkpoint set)"
+				resumes += " (if this output has lost some that the input still has, first move the partition back to its position with mqbctl checkpoint set)"
 			}
 		} else if cl.hasLostPosition() {
 			resumes = describeLateStart(entry, source, cl.Partition)
@@ -238,6 +260,9 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 			then = append(then, resumes)
 		case rec.Version < mark.Version || rec.Epoch < mark.Epoch:
 			why = append(why, fmt.Sprintf("the record went back to version %d of epoch %d from version %d of epoch %d", rec.Version, rec.Epoch, mark.Version, mark.Epoch))
+			then = append(then, resumes)
+		case cl.isBehind:
+			why = append(why, "the record of output "+cl.Leg+" is behind that of the route")
 			then = append(then, resumes)
 		}
 	}
@@ -317,6 +342,7 @@ func (c *Catalog) adoptRecord(ctx context.Context, store checkpoint.Store, entry
 		next.V, next.ClusterUID, next.RouteUID, next.Series = 1, uid, entry.Route.UID, entry.Route.Series
 		next.Generation = min(old.Generation, entry.Route.Generation)
 		next.Epoch, next.Run, next.Version, next.Session = epoch, "adopt-"+c.cfg.NewID(), old.Version+1, ""
+		next.WasSet = old.WasSet || cl.isBehind
 		return next, nil
 	}
 	var rec checkpoint.Record

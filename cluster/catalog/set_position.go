@@ -67,7 +67,7 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 
 		check := func(old checkpoint.Record) error {
 			if hasRestoredLeg {
-				return nil // the other legs skip what they have written
+				return checkRereading(entry, def.Spec, old, at) // the other legs skip what they have written
 			}
 
 			return checkPosition(entry, def, old, at)
@@ -173,6 +173,24 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 
 	isIncomplete := slices.ContainsFunc(all, func(cp Checkpoint) bool { return cp.Err != nil })
 	return !isIncomplete && slowest.Compare(records[route.LegOut].Position) < 0, nil
+}
+
+// checkRereading refuses to go back if a step would give the restored leg other values than the other legs have got.
+func checkRereading(entry Entry, spec *route.Spec, old checkpoint.Record, at message.Position) error {
+	steps := slices.Clone(spec.Input.Middlewares)
+	for _, leg := range spec.Outputs() {
+		for _, endpoint := range append(slices.Clone(leg.Through), leg.Endpoint) {
+			steps = append(steps, endpoint.Middlewares...)
+		}
+	}
+
+	for _, step := range steps {
+		if effects := step.Capabilities(); effects.Remembers && effects.Edits && at.Compare(old.Position) < 0 {
+			return refuseBefore(entry, step.Type+" would give other values for records that it has seen", old.Position)
+		}
+	}
+
+	return nil
 }
 
 func refuseBefore(entry Entry, reason string, first message.Position) error {
