@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -78,21 +79,21 @@ func joinNames[S ~string](names []S) string {
 }
 
 // dialTLS returns a dial function that uses TLS and verifies the requested host.
-func dialTLS(dialer *access.Dialer, settings *tls.Config) func(context.Context, string, string) (net.Conn, error) {
+func dialTLS(dial dialFunc, timeout time.Duration, settings *tls.Config) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, err := net.SplitHostPort(address)
 		if err != nil {
 			return nil, err
 		}
 
-		conn, err := dialer.DialContext(ctx, network, address)
+		conn, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
 
 		named := settings.Clone()
 		named.ServerName = host
-		ctx, cancel := context.WithTimeout(ctx, dialer.Timeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 
 		secure := tls.Client(conn, named)
@@ -112,7 +113,8 @@ func (c *Config) securityOptions() ([]kgo.Opt, error) {
 	}
 
 	dialer := access.Dialer{Dialer: net.Dialer{Timeout: c.Timeout()}, Rules: c.Access}
-	opts := []kgo.Opt{kgo.Dialer(dialer.DialContext)}
+	dial := silentBrokers.watch(dialer.DialContext)
+	opts := []kgo.Opt{kgo.Dialer(dial)}
 	if c.Encrypted() {
 		tlsConfig, err := c.TLS.Client(c.Access)
 		if err != nil {
@@ -120,7 +122,7 @@ func (c *Config) securityOptions() ([]kgo.Opt, error) {
 		}
 
 		c.addStores(tlsConfig)
-		opts = []kgo.Opt{kgo.Dialer(dialTLS(&dialer, tlsConfig))}
+		opts = []kgo.Opt{kgo.Dialer(dialTLS(dial, c.Timeout(), tlsConfig))}
 	}
 
 	if mechanism := c.saslMechanism(); mechanism != nil {
