@@ -531,7 +531,7 @@ func (c *Catalog) ResetWarning(ctx context.Context, name string) (string, error)
 		case sink.Repeat == route.RepeatByTruncation:
 			withSkip = "append to them"
 		case sink.Repeat == route.RepeatByName && !sink.MatchesParts:
-			withSkip = "add only the records that they lack"
+			withSkip = "add only the records that they lack; that loses records if the input was created again"
 		default:
 			continue
 		}

@@ -96,7 +96,7 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 			return nil, &connectors.Error{
 				Class: connectors.ClassForeign,
 				Err:   ForeignError(fmt.Sprintf("%s: route %s: %s %s", w.options.Sink, w.claim.Route, w.place, describeLineage(there, own))),
-				Hint:  "write to another directory, or keep these parts and skip their records (copy --append, or existing_parts: skip in a route)",
+				Hint:  "write to another directory; if the input still has the same records, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)",
 			}
 		}
 
