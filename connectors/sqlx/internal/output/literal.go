@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // Literal is a database of MySQL or SQLite, which get their values as literals.
@@ -67,6 +68,10 @@ func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
 	return o, nil
 }
 
+// busyPause separates two tries, which may not wait at all. It also lets a simulated clock advance: a connection
+// that opens waits in a system call.
+const busyPause = 10 * time.Millisecond
+
 // WhileBusy repeats try while another session locks the database, for at most config.LockTimeout. The connection
 // waits only briefly each time, because nothing can interrupt it then.
 func (o *Literal) WhileBusy(try func() error) error {
@@ -82,6 +87,7 @@ func (o *Literal) WhileBusy(try func() error) error {
 		}
 
 		busy = err
+		_ = wait.Sleep(context.Background(), busyPause)
 	}
 }
 
