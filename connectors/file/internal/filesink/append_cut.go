@@ -24,19 +24,26 @@ func (w *Appender) Committed(context.Context) { w.noteCommitted(w.statedLength) 
 
 // noteCommitted ignores errors, since a file system may have no extended attributes.
 func (w *Appender) noteCommitted(length int64) {
-	_ = unix.Fsetxattr(int(w.file.Fd()), committedAttribute, strconv.AppendInt(nil, length, 10), 0)
+	w.useDescriptor(func(fd int) { _ = unix.Fsetxattr(fd, committedAttribute, strconv.AppendInt(nil, length, 10), 0) })
 }
 
 // notedLength returns 0 if the file has no note.
-func (w *Appender) notedLength() int64 {
-	var text [20]byte
-	n, err := unix.Fgetxattr(int(w.file.Fd()), committedAttribute, text[:])
-	if err != nil {
-		return 0
-	}
+func (w *Appender) notedLength() (length int64) {
+	w.useDescriptor(func(fd int) {
+		var text [20]byte
+		if n, err := unix.Fgetxattr(fd, committedAttribute, text[:]); err == nil {
+			length, _ = strconv.ParseInt(string(text[:n]), 10, 64)
+		}
+	})
 
-	length, _ := strconv.ParseInt(string(text[:n]), 10, 64)
 	return length
+}
+
+// useDescriptor calls use unless the file is closed. Close may come at any time, and another file may then get the number.
+func (w *Appender) useDescriptor(use func(fd int)) {
+	if conn, err := w.file.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { use(int(fd)) })
+	}
 }
 
 // cut returns the file to the length in the record. With mustSave, the input may not send the later records again: a
