@@ -247,7 +247,15 @@ func TestAClusterServesInputAndOutputThroughAnyNode(t *testing.T) {
 		node.Must(t, "CLUSTER", "SETSLOT", slotOfA, "NODE", ids[lower])
 	}
 
-	wantRead(p, reader, toA, "2", "3")
+	// The reader may still ask the former node. A route then starts another run.
+	if got, err := p.Read(reader, 3, 0); err != nil {
+		runs.WantRetry(t, err, "MOVED")
+		_ = reader.Close()
+		wantReadAtLast(p, source, toA, "2", "3")
+	} else if want := []string{toA, "2", "3"}; !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+
 	saveAtLast(t, store, "before")
 
 	// The node of the URL dies, and its replica takes over.

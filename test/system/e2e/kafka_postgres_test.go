@@ -118,7 +118,7 @@ func moveThroughAttacks(t *testing.T, kafka *harness.KafkaBroker, output string,
 	f.Freeze(frozen)
 	moved(frozen)
 	f.Thaw(frozen)
-	fleettest.AwaitLog(t, f, frozen, "lost ownership", time.Minute)
+	fleettest.AwaitLog(t, f, frozen, "the node's lease ended", time.Minute) // runs with nothing to write may end without an error
 
 	landed(minRecords)
 	records = stop() * perRound
