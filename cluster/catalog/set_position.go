@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -177,14 +178,7 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 
 // checkRereading refuses to go back if a step would give the restored leg other values than the other legs have got.
 func checkRereading(entry Entry, spec *route.Spec, old checkpoint.Record, at message.Position) error {
-	steps := slices.Clone(spec.Input.Middlewares)
-	for _, leg := range spec.Outputs() {
-		for _, endpoint := range append(slices.Clone(leg.Through), leg.Endpoint) {
-			steps = append(steps, endpoint.Middlewares...)
-		}
-	}
-
-	for _, step := range steps {
+	for _, step := range steppath.Middlewares(spec) {
 		if effects := step.Capabilities(); effects.Remembers && effects.Edits && at.Compare(old.Position) < 0 {
 			return refuseBefore(entry, step.Type+" would give other values for records that it has seen", old.Position)
 		}

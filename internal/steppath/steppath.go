@@ -42,6 +42,18 @@ func Through(spec *route.Spec, config any) (paths []Path) {
 	return paths
 }
 
+// Middlewares returns those of the input and of the way to each output. One that several outputs share comes several times.
+func Middlewares(spec *route.Spec) []route.Middleware {
+	steps := slices.Clone(spec.Input.Middlewares)
+	for _, leg := range spec.Outputs() {
+		for _, endpoint := range append(slices.Clone(leg.Through), leg.Endpoint) {
+			steps = append(steps, endpoint.Middlewares...)
+		}
+	}
+
+	return steps
+}
+
 func appendMiddlewares(steps []Step, endpoint *route.Endpoint) []Step {
 	for _, m := range slices.Backward(endpoint.Middlewares) {
 		steps = append(steps, Step{m.Config, m.Capabilities()})

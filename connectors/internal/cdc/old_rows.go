@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -33,14 +34,7 @@ func NewOldRows(spec *route.Spec) *OldRows {
 		o.fields = append(o.fields, match[1])
 	}
 
-	steps := slices.Clone(spec.Input.Middlewares)
-	for _, leg := range spec.Outputs() {
-		for _, endpoint := range append(slices.Clone(leg.Through), leg.Endpoint) {
-			steps = append(steps, endpoint.Middlewares...)
-		}
-	}
-
-	for _, step := range steps {
+	for _, step := range steppath.Middlewares(spec) {
 		o.hasEdits = o.hasEdits || step.Capabilities().Edits
 		if sender, ok := step.Config.(removal.OldRowSender); ok && sender.SendsOldRows() {
 			o.sender = step.Type

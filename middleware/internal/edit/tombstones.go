@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -133,16 +134,9 @@ func (c *onTombstoneConfig) CheckRoute(spec *route.Spec) []*route.ConfigError {
 
 // AppliesTombstones reports whether a step of the route turns tombstones into deletes. A decoder must then keep them.
 func AppliesTombstones(spec *route.Spec) bool {
-	endpoints := []*route.Endpoint{&spec.Input}
-	for _, leg := range spec.Outputs() {
-		endpoints = append(append(endpoints, leg.Through...), leg.Endpoint)
-	}
-
-	return slices.ContainsFunc(endpoints, func(e *route.Endpoint) bool {
-		return slices.ContainsFunc(e.Middlewares, func(m route.Middleware) bool {
-			step, ok := m.Config.(*onTombstoneConfig)
-			return ok && step.Action == actionDelete
-		})
+	return slices.ContainsFunc(steppath.Middlewares(spec), func(m route.Middleware) bool {
+		step, ok := m.Config.(*onTombstoneConfig)
+		return ok && step.Action == actionDelete
 	})
 }
 
