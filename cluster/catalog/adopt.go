@@ -262,7 +262,7 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 			why = append(why, fmt.Sprintf("the record went back to version %d of epoch %d from version %d of epoch %d", rec.Version, rec.Epoch, mark.Version, mark.Epoch))
 			then = append(then, resumes)
 		case cl.isBehind:
-			why = append(why, "the record of output "+cl.Leg+" is behind that of the route")
+			why = append(why, "the position of output "+cl.Leg+" is before that of the route")
 			then = append(then, resumes)
 		}
 	}

@@ -136,7 +136,7 @@ func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
 }
 
 // checkLegPositions refuses a position that all legs have passed, or that is inside a promised part. It reports
-// whether a leg is behind the route's record. Legs commit first, so only a restore of its store does that.
+// whether a leg's position is before the route's. Legs commit first, so only a restore of its store does that.
 func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition string, at message.Position) (hasRestoredLeg bool, _ error) {
 	all, _, err := c.Checkpoints(ctx, entry.Name)
 	if err != nil {

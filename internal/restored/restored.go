@@ -1,6 +1,6 @@
 // Package restored notices that one of several outputs has lost commits, as after a restore or a failover.
 //
-// Each output commits a position before the route's record passes it. So an output that is behind that record went back.
+// Each output commits a position before the route's record passes it. So an output with an earlier position went back.
 package restored
 
 import "github.com/mqbridge/mqb/checkpoint"

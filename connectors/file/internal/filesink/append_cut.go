@@ -16,7 +16,7 @@ import (
 )
 
 // committedAttribute is the extended attribute with a length of the file that is known to be committed. It may
-// lag behind the record. If it is ahead, the record's store was restored.
+// be less than the record's. If it is more, the record's store was restored.
 const committedAttribute = "user.mqb.committed"
 
 // Committed implements connectors.CommitObserver.
