@@ -1,23 +1,13 @@
 package filesource
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/message"
 )
 
 // TestLogHistories lets loggers and a node act in a random order. MQB_LOG_HISTORIES sets how many histories
@@ -57,38 +47,20 @@ func TestLogHistories(t *testing.T) {
 
 // history is a folder with loggers, and a node that follows it.
 type history struct {
-	*testing.T
-	random       *rand.Rand
-	dir, pattern string
-	loggers      []*logger
-	isUnmounted  bool
-	isGentle     bool // nothing is deleted before it was read, so gaps are rare
-	notes        []string
+	*simulatedNode
+	pattern     string
+	loggers     []*logger
+	isUnmounted bool
+	isGentle    bool // nothing is deleted before it was read, so gaps are rare
 
-	source     *Source
-	partitions map[string]*simulatedPartition // also retired ones
-	wasListed  bool
-	mayFreeze  bool
-	arrived    map[string]int
-	reported   map[*logger]error  // the last gap that the mount doesn't explain
-	causes     map[*logger]string // why a gap would be right
-}
-
-type simulatedPartition struct {
-	connectors.Partition
-	record            checkpoint.Record
-	isLate, isRetired bool
-	sleepsAt          string // a stamp
-	err               error  // of the last run
-
-	reader  connectors.Reader
-	pending []string // lines that were read, and aren't committed
-	end     message.Position
+	arrived  map[string]int
+	reported map[*logger]error  // the last gap that the mount doesn't explain
+	causes   map[*logger]string // why a gap would be right
 }
 
 func newHistory(t *testing.T, seed int) *history {
-	h := &history{T: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), dir: t.TempDir(), mayFreeze: true,
-		partitions: map[string]*simulatedPartition{}, arrived: map[string]int{}, reported: map[*logger]error{}, causes: map[*logger]string{}}
+	h := &history{arrived: map[string]int{}, reported: map[*logger]error{}, causes: map[*logger]string{}}
+	h.simulatedNode = newSimulatedNode(t, seed, h)
 	h.isGentle = h.random.IntN(3) > 0
 	logs, main := filepath.Join(h.dir, "logs"), schemes[seed%len(schemes)]
 	must(t, os.Mkdir(logs, 0o755))
@@ -111,20 +83,7 @@ func newHistory(t *testing.T, seed int) *history {
 		h.addLogger("orders-2027-01-01.log", scheme{})
 	}
 
-	h.source = newSource(t, h.pattern)
-	h.source.QuietPeriod, h.source.listings.maxRest, h.source.patience = 0, 0, time.Hour
-	h.source.listings.readNames = func(dir string) ([]string, error) {
-		h.freeze()
-		defer h.freeze()
-		return readDirectory(dir)
-	}
-
-	t.Cleanup(func() {
-		h.killAll()
-		if t.Failed() {
-			t.Log(strings.Join(h.notes, "\n"))
-		}
-	})
+	h.follow(newSource(t, h.pattern))
 	return h
 }
 
@@ -137,30 +96,6 @@ func (h *history) addLogger(name string, s scheme) {
 
 	h.loggers = append(h.loggers, l)
 	h.Cleanup(l.closeFile)
-}
-
-func (h *history) note(format string, args ...any) {
-	h.notes = append(h.notes, strings.ReplaceAll(fmt.Sprintf(format, args...), h.dir, ""))
-}
-
-// awaitTick returns when the clock of the file system has moved, which may take a few milliseconds.
-func (h *history) awaitTick() {
-	touch := func() int64 {
-		must(h, os.Chmod(h.dir, 0o700))
-		return changeTime(h.dir)
-	}
-
-	for before := touch(); touch() == before; {
-	}
-}
-
-// freeze lets the loggers act in the middle of a step of the node.
-func (h *history) freeze() {
-	if h.mayFreeze && h.random.IntN(25) == 0 {
-		h.note("freeze")
-		h.runLoggers(1 + h.random.IntN(12))
-		h.note("thaw")
-	}
 }
 
 func (h *history) runLoggers(steps int) {
@@ -190,11 +125,7 @@ func (h *history) play() {
 		case choice < 52 && !h.isUnmounted:
 			h.settle()
 		default:
-			for _, p := range h.shuffled() {
-				if h.random.IntN(2) == 0 {
-					h.step(p, h.random.IntN(2) == 0, h.random.IntN(15) == 0)
-				}
-			}
+			h.stepSome()
 		}
 	}
 
@@ -223,181 +154,18 @@ func (h *history) toggleMount() {
 	h.note("the mount is empty: %v", h.isUnmounted)
 }
 
-func (h *history) shuffled() (all []*simulatedPartition) {
-	for _, id := range slices.Sorted(maps.Keys(h.partitions)) {
-		all = append(all, h.partitions[id])
-	}
+func (h *history) act(steps int) { h.runLoggers(steps) }
 
-	h.random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	return all
-}
-
-// settle runs the node until nothing more arrives.
-func (h *history) settle() {
-	h.mayFreeze = false
-	for quiet := 0; quiet < 3; quiet++ {
-		before := len(h.arrived)
-		h.list()
-		for _, p := range h.shuffled() {
-			for h.step(p, true, false) {
-			}
-		}
-
-		if len(h.arrived) > before {
-			quiet = 0
-		}
-	}
-
-	h.mayFreeze = true
-}
-
-func (h *history) list() {
-	listed, err := h.source.Partitions(h.Context())
-	if err != nil {
-		return
-	}
-
-	for _, p := range h.partitions {
-		p.isRetired = p.isRetired || p.sleepsAt == idle.Gone
-	}
-
-	for _, partition := range listed {
-		p := h.partitions[partition.ID]
-		if p == nil {
-			p = &simulatedPartition{Partition: partition, isLate: h.wasListed}
-			h.partitions[partition.ID] = p
-			h.note("%s is listed", p.ID)
-		}
-
-		if p.isRetired {
-			p.isRetired, p.isLate, p.sleepsAt = false, true, ""
-		}
-	}
-
-	h.wasListed = h.wasListed || len(listed) > 0
-}
-
-// killAll is a restart after a change of the route, which also wakes the sleepers.
-func (h *history) killAll() {
-	h.note("kill all")
-	for _, p := range h.partitions {
-		h.stop(p)
-		p.sleepsAt = ""
+func (h *history) noteGap(p *simulatedPartition) {
+	if !h.isUnmounted {
+		h.reported[h.loggerOf(p.ID)] = p.err
 	}
 }
 
-func (h *history) stop(p *simulatedPartition) {
-	if p.reader != nil {
-		must(h, p.reader.Close())
-	}
-
-	p.reader, p.pending, p.end = nil, nil, message.Position{}
-}
-
-// step opens a partition or reads a batch. It reports whether another step may do more.
-func (h *history) step(p *simulatedPartition, commits, isKilled bool) bool {
-	stamp, err := h.source.Stamp(p.Partition)
-	must(h, err)
-	switch {
-	case p.isRetired || p.sleepsAt == stamp:
-		return false
-	case isKilled:
-		h.note("%s is killed", p.ID)
-		h.stop(p)
-		return false
-	case p.reader == nil:
-		p.sleepsAt = ""
-		return h.noteError(p, h.open(p))
-	}
-
-	batch, err := p.reader.Read(h.Context())
-	if err == nil {
-		for i := range batch.Len() {
-			p.pending = append(p.pending, string(batch.Payload(i)))
-		}
-
-		h.note("%s reads %.24q", p.ID, p.pending)
-		p.end = batch.End
-		commits = commits || batch.Read == 0
-		batch.Release()
-	}
-
-	isAtEnd := errors.Is(err, connectors.ErrEndOfInput)
-	if commits || err != nil && !isAtEnd {
-		h.commit(p)
-	}
-
-	if !isAtEnd {
-		return h.noteError(p, err)
-	}
-
-	if p.err = nil; commits && !p.reader.(idle.Reader).IdleState().IsBusy && (stamp == idle.Gone || h.random.IntN(2) == 0) {
-		h.note("%s sleeps", p.ID)
-		h.stop(p)
-		p.sleepsAt = stamp
-	}
-
-	return false
-}
-
-func (h *history) noteError(p *simulatedPartition, err error) (isFine bool) {
-	if err == nil {
-		return true
-	}
-
-	if !errors.Is(err, connectors.ErrGap) {
-		h.Fatalf("%s: %v", p.ID, err)
-	}
-
-	h.note("%s: %v", p.ID, err)
-	h.stop(p)
-	if p.err = err; !h.isUnmounted {
-		h.reported[h.loggerOf(p.ID)] = err
-	}
-
-	return false
-}
-
-func (h *history) open(p *simulatedPartition) error {
-	identity, err := h.source.Identify(h.Context(), p.Partition, p.record.Source)
-	if err != nil {
-		return err
-	}
-
-	p.record.Source = identity
-	h.note("%s is claimed with %s", p.ID, identity)
-	h.noteClaim(p)
-	h.freeze()
-	p.reader, err = h.source.Open(h.Context(), connectors.Claim{
-		Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
-		RecordOf: func(_ context.Context, id string) (record checkpoint.Record, _ error) {
-			if other := h.partitions[id]; other != nil {
-				record = other.record
-			}
-
-			h.freeze()
-			return record, nil
-		},
-	})
-	return err
-}
-
-func (h *history) commit(p *simulatedPartition) {
-	if p.end.IsZero() {
-		return
-	}
-
-	before, _ := p.record.Position.Number()
-	if after, _ := p.end.Number(); after != before+int64(len(p.pending)) {
-		h.Fatalf("%s moves from record %d to %d with %d lines", p.ID, before, after, len(p.pending))
-	}
-
+func (h *history) noteCommit(p *simulatedPartition) {
 	for _, line := range p.pending {
 		if h.arrived[line]++; h.arrived[line] > 1 {
 			h.Fatalf("%s commits %.24q again", p.ID, line)
 		}
 	}
-
-	h.note("%s commits %s", p.ID, p.end.Token)
-	p.record.Position, p.pending, p.end = p.end, nil, message.Position{}
 }
