@@ -37,6 +37,7 @@ type Config struct {
 	MoveTo         string            `yaml:"move_to" names:"file" doc:"Sources: like delete, but move each file into this directory. If its name is taken there, the time of its last change is added to the name."`
 	CompleteFiles  bool              `yaml:"complete_files" doc:"Sources: files are complete when they appear, so a last row without a line end is read at once. Otherwise that row waits: for 10 s with delete or move_to, and else for its line end."`
 	UnchangedFor   time.Duration     `yaml:"unchanged_for" doc:"Sources: read a file only after it has not changed for this long, such as 1m. Use it for uploads that write in place."`
+	OnReplace      string            `yaml:"on_replace" enum:"warn|fail" doc:"Sources: what to do if a text file that was read to its end is replaced by another one, for example by an editor. warn, the default, reads the new file from its beginning, so records may arrive again. fail reports a gap. See [when a name returns](../../../guides/logs.md#when-a-name-returns)."`
 	Permissions    string            `yaml:"permissions" default:"0600" doc:"Sinks: the permissions of new files, in octal and in quotes, such as \"0640\" for a group that reads them. Those who can read the files can also enter new directories. The umask has no effect."`
 	CSV            CSVConfig         `yaml:"csv" doc:"How to read and write csv."`
 	IgnoreFolders  bool              `yaml:"ignore_folders" doc:"Sources: don't add a field for a folder such as day=2026-12-25/, and don't mention it."`

@@ -14,6 +14,9 @@ import (
 // TakesFiles reports whether an input takes each file out of its folder after reading it.
 func TakesFiles(c *Config) bool { return c.Delete || c.MoveTo != "" }
 
+// FailsOnReplace reports whether a new file under the name of a finished one is a gap.
+func FailsOnReplace(c *Config) bool { return c.OnReplace == "fail" }
+
 // checkDropFolder checks the keys that say when a file is complete, and what happens to it afterwards.
 func (c *Config) checkDropFolder(side route.Side) (errs []error) {
 	refuse := func(key string, isWrong bool, why string) {
@@ -30,6 +33,7 @@ func (c *Config) checkDropFolder(side route.Side) (errs []error) {
 		{"move_to", c.MoveTo != "", true},
 		{"complete_files", c.CompleteFiles, false},
 		{"unchanged_for", c.UnchangedFor != 0, false},
+		{"on_replace", c.OnReplace != "", false},
 	} {
 		switch {
 		case !key.isSet:
@@ -45,6 +49,8 @@ func (c *Config) checkDropFolder(side route.Side) (errs []error) {
 	refuse("move_to", c.MoveTo != "" && c.Delete, "contradicts delete (remove one of them)")
 	refuse("move_to", c.MoveTo != "" && c.readsMovedFiles(), "the path would match the moved files (name a directory outside of it)")
 	refuse("complete_files", c.CompleteFiles && c.IsTyped(), "has no effect with format: "+c.Format+", which has no lines (remove it)")
+	refuse("on_replace", c.OnReplace != "" && TakesFiles(c), "has no effect with delete or move_to, where a name that comes again is a new file (remove it)")
+	refuse("on_replace", c.OnReplace != "" && c.IsTyped(), "has no effect with format: "+c.Format+", where a replaced file is always a gap (remove it)")
 	refuse("unchanged_for", c.UnchangedFor < 0, "must not be negative")
 	refuse("unchanged_for", c.UnchangedFor > 0 && c.StartsAtEnd(), "is for whole files, not for starting at the end (use mode: consume)")
 

@@ -38,7 +38,7 @@ func (c *csvRecords) readHeader(ctx context.Context, final bool) (bool, error) {
 	}
 
 	if c.scanner = layout.Scanner; c.scanner != nil {
-		c.content.Release(c.position.Offset - 1)
+		c.release(c.position.Offset - 1)
 		if c.decimals != nil {
 			c.decimals.separator = c.scanner.Separator()
 		}

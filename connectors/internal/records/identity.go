@@ -30,6 +30,21 @@ func (id Identity) String() string {
 	return fmt.Sprintf("v1:%s:%s:%d:%s", id.dev, id.inode, id.HeadLen, id.HeadHash)
 }
 
+// MarshalText implements encoding.TextMarshaler.
+func (id Identity) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (id *Identity) UnmarshalText(text []byte) (err error) {
+	*id, err = ParseIdentity(string(text))
+	return err
+}
+
+// HasInodeOf reports whether both name the same inode, whatever it holds.
+func (id Identity) HasInodeOf(other Identity) bool {
+	return id.inode == other.inode && (id.dev == other.dev || id.dev == "-" || other.dev == "-")
+}
+
+// ParseIdentity ignores text after the number of the head's length, as all releases do.
 func ParseIdentity(s string) (id Identity, err error) {
 	f := strings.Split(s, ":")
 	if len(f) != 5 || f[0] != "v1" {
@@ -83,7 +98,7 @@ func VerifyIdentity(f *os.File, recorded Identity, shared bool) error {
 	}
 
 	switch {
-	case now.inode != recorded.inode, now.dev != recorded.dev && now.dev != "-" && recorded.dev != "-":
+	case !now.HasInodeOf(recorded):
 		return disk.GapError(fmt.Errorf("%s is not the file that was read so far (inode %s:%s, now %s:%s)",
 			f.Name(), recorded.dev, recorded.inode, now.dev, now.inode))
 	case now.HeadLen < recorded.HeadLen:
@@ -119,7 +134,7 @@ func (r *Reader) checkHead() error {
 		r.head.text = r.head.identity.String()
 	}
 
-	return nil
+	return r.checkFirstByte()
 }
 
 // checkPath returns an error if the path now leads to another file. We have read the old one to its

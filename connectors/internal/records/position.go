@@ -30,10 +30,13 @@ type Position struct {
 	Base int64 `json:"base,omitempty"`
 	// Seal tells a file that will be taken away from a later one with the same identity.
 	Seal string `json:"seal,omitempty"`
+	// Sum covers the text of the file up to the end of the batch. It is zero if the file is taken away, or
+	// if an older release has begun it.
+	Sum Checksum `json:"sum,omitzero"`
 }
 
 func (p Position) Encode() message.Position {
-	b := make([]byte, 0, 128)
+	b := make([]byte, 0, 160)
 	b = append(b, `{"offset":`...)
 	b = strconv.AppendInt(b, p.Offset, 10)
 	b = append(b, `,"record":`...)
@@ -64,6 +67,10 @@ func (p Position) Encode() message.Position {
 		b = append(append(append(b, `,"seal":"`...), p.Seal...), '"')
 	}
 
+	if p.Sum != (Checksum{}) {
+		b = append(p.Sum.appendTo(append(b, `,"sum":"`...)), '"')
+	}
+
 	return message.Position{Token: append(b, '}'), Sort: message.SortKey(p.Number())}
 }
 
@@ -88,8 +95,11 @@ func ParsePosition(p message.Position) (Position, error) {
 }
 
 // positioner returns the position after a message of a batch.
-type positioner struct{ file, tail string }
+type positioner struct {
+	file, tail string
+	sum        Checksum
+}
 
 func (p positioner) After(m *message.Message) message.Position {
-	return Position{Offset: m.Next, Record: m.Ordinal + 1, File: p.file, Tail: p.tail}.Encode()
+	return Position{Offset: m.Next, Record: m.Ordinal + 1, File: p.file, Tail: p.tail, Sum: p.sum}.Encode()
 }

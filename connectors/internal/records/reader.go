@@ -75,6 +75,10 @@ type Reader struct {
 	heldError       error    // the error of the record after the last batch, for the next Read
 	lag             atomic.Int64
 
+	sum        Checksum // up to the end of the last batch
+	hasSum     bool
+	skipsZeros bool // see SumPositions
+
 	table    *message.Table // of csv
 	decimals *decimalCheck  // nil if there is nothing to find out
 	folders  textFolders
@@ -138,7 +142,7 @@ func (s *Input) NewReader(f *os.File, path string, claim connectors.Claim, at Po
 func (s *Input) configureReader(f content.File, path string, claim connectors.Claim, at Position) *Reader {
 	budget, spec := cmp.Or(claim.Budget, s.Budget), cmp.Or(claim.Spec, s.Spec)
 	r := &Reader{
-		file: f, path: path, isPipe: s.IsPipe, input: s, claim: claim, position: at, table: s.table,
+		file: f, path: path, isPipe: s.IsPipe, input: s, claim: claim, position: at, sum: at.Sum, table: s.table,
 		budget:         budget,
 		pool:           message.NewPool(budget, disk.BlockBytes),
 		batchSize:      max(spec.BatchSize, 1),
@@ -180,7 +184,7 @@ func (r *Reader) openContent() (err error) {
 		r.records = &multilineRecords{lineRecords: lines}
 	}
 
-	r.content.Release(r.position.Offset - 1)
+	r.release(r.position.Offset - 1)
 
 	return nil
 }
@@ -416,6 +420,13 @@ func (r *Reader) getBatch(ctx context.Context) (*message.Batch, error) {
 
 // completeBatch completes a batch that begins at from and ends at r.position.
 func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch, error) {
+	from.Sum = r.sum
+	if err := r.extendSum(); err != nil {
+		b.Release()
+		r.position, r.heldError = from, nil
+		return nil, err
+	}
+
 	size, exact, err := r.content.KnownSize()
 	if err != nil {
 		b.Release()
@@ -441,8 +452,8 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 
 	end := r.position
 	end.AtEnd = end.AtEnd || r.endsWithBlankLines()
-	from.File, end.File = r.head.text, r.head.text
-	b.From, b.End, b.Positions = from.Encode(), end.Encode(), positioner{file: r.head.text}
+	from.File, end.File, end.Sum = r.head.text, r.head.text, r.sum
+	b.From, b.End, b.Positions = from.Encode(), end.Encode(), positioner{file: r.head.text, sum: r.sum}
 
 	if r.filtersBlank {
 		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.
@@ -501,7 +512,11 @@ func (r *Reader) wrapError(op string, err error) error {
 func (r *Reader) ReadRest(ctx context.Context) (*message.Batch, error) { return r.readBatch(ctx, true) }
 
 // Position returns the position of the next record.
-func (r *Reader) Position() Position { return r.position }
+func (r *Reader) Position() Position {
+	at := r.position
+	at.Sum = r.sum
+	return at
+}
 
 // Identity returns what identifies the file, as far as it was read.
 func (r *Reader) Identity() Identity { return r.head.identity }

@@ -24,7 +24,7 @@ func (r *Reader) checkStart(ctx context.Context) error {
 		return err
 	}
 
-	if !r.positionChecked && r.position.Offset > 0 && !r.position.Unterminated {
+	if !r.positionChecked && r.position.Offset > r.sum.Zeros && !r.position.Unterminated {
 		if err := r.checkDelimiter(ctx); err != nil {
 			return err
 		}
@@ -35,6 +35,12 @@ func (r *Reader) checkStart(ctx context.Context) error {
 	r.wasAtEnd = false
 	if r.position.Unterminated {
 		if err := r.skipLateLineEnd(ctx); err != nil {
+			return err
+		}
+	}
+
+	if r.skipsZeros && r.position.Offset == r.sum.End && !r.sum.HasText() {
+		if err := r.skipZeros(ctx); err != nil {
 			return err
 		}
 	}

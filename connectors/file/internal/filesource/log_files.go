@@ -18,11 +18,12 @@ import (
 
 // logFile is a listed file that may belong to a log: the live one, or one with a rotated name.
 type logFile struct {
-	source *Source
-	path   string
-	info   fs.FileInfo
-	name   rotatedName      // zero for the live file
-	id     records.Identity // only of the live file, which may be emptied after the listing
+	source   *Source
+	path     string
+	info     fs.FileInfo
+	name     rotatedName      // zero for the live file
+	id       records.Identity // only of the live file, which may be emptied after the listing
+	shortSum records.Checksum // of a copy that lacks the end of the position's text
 }
 
 // errMoved means that a file is not at its path any more. The caller lists the files again.
@@ -142,34 +143,14 @@ func (l *logFile) open() (*os.File, error) {
 }
 
 // check opens the file for a test.
-func (l *logFile) check(test func(*os.File) bool) (bool, error) {
+func (l *logFile) check(test func(*os.File) (bool, error)) (bool, error) {
 	f, err := l.open()
 	if err != nil {
 		return false, err
 	}
 
 	defer f.Close()
-	return test(f), nil
-}
-
-// beginsWith reports whether the plain file all begins with the content of part. It compares the first 4 KiB of
-// part, and the last ones unless it is compressed.
-func (s *Source) beginsWith(all, part *os.File) bool {
-	hasAt := func(offset int64, want []byte) bool {
-		got := make([]byte, len(want))
-		n, _ := all.ReadAt(got, offset)
-		return bytes.Equal(got[:n], want)
-	}
-
-	info, err := part.Stat()
-	if err != nil || !hasAt(0, s.readHead(part)) {
-		return false
-	}
-
-	tail := make([]byte, min(info.Size(), records.HeadBytes))
-	offset := info.Size() - int64(len(tail))
-	n, _ := part.ReadAt(tail, offset)
-	return codec.OfPath(part.Name()) != codec.None || hasAt(offset, tail[:n])
+	return test(f)
 }
 
 // readHead returns the beginning of the content of a file that may be compressed.

@@ -3,6 +3,7 @@ package filesource
 import (
 	"context"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,6 +38,8 @@ type verdict struct {
 	// waitsFor is the path of a partition whose next commit decides. With isGuess, it may never do so.
 	waitsFor string
 	isGuess  bool
+	// repeats means that the file begins with text which that partition has read.
+	repeats bool
 }
 
 // partitionAt returns the id of the partition that the pattern makes of a path, or "".
@@ -51,6 +54,11 @@ func (s *Source) partitionAt(path string) string {
 
 // seesOthers reports whether the run can read the checkpoints of other files. Another input may rename its partitions.
 func (l *RotatedLog) seesOthers() bool { return l.claim.RecordOf != nil && !l.source.isNested }
+
+// mayBeAsked reports whether another partition may meet a file that this one has read.
+func (l *RotatedLog) mayBeAsked() bool {
+	return l.source.glob != "" && (len(l.at.Log.Shapes) > 0 || len(parseRotated(filepath.Base(l.path))) > 0)
+}
 
 // positionOf returns the committed position of the other partition at a path. It has no file if there is none.
 func (l *RotatedLog) positionOf(ctx context.Context, path string) (logPosition, error) {
@@ -74,7 +82,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 		return false, err
 	}
 
-	var waitsFor string
+	var waitsFor, repeated string
 	var isLost bool
 	for _, name := range parseRotated(filepath.Base(f.Name())) {
 		verdict, err := l.judgeFile(ctx, f, &logFile{source: l.source, path: f.Name(), info: info, name: name})
@@ -84,6 +92,10 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 
 		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience()) {
 			waitsFor = verdict.waitsFor
+		}
+
+		if verdict.repeats {
+			repeated = verdict.waitsFor
 		}
 
 		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
@@ -99,7 +111,10 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 		return false, disk.GapError(fmt.Errorf("%s was renamed by a rotation before its first run, so it is unknown whether it has been read", f.Name()))
 	}
 
-	l.guessedAt = time.Time{}
+	if l.guessedAt = (time.Time{}); repeated != "" {
+		l.warn(f.Name() + " begins with the records of " + repeated + ", which has gone, and is read on its own: those records arrive again")
+	}
+
 	return true, nil
 }
 
@@ -135,12 +150,13 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 
 	// A compression may be under way. The file is complete only if its original was gone before we looked at it.
 	_, noOriginal := os.Stat(file.path[:len(file.path)-len(file.name.packing)])
-	result, err := l.judgeByLog(f, file, log, at)
+	result, err := l.judgeByLog(ctx, f, file, log, at)
 	if err != nil || result.isOthers {
 		return result, err
 	}
 
-	if rivals, err := l.judgeByRival(ctx, f, file); rivals != (verdict{}) || err != nil {
+	isDecidedByLog := result.waitsFor != "" && !result.isGuess
+	if rivals, err := l.judgeByRival(ctx, f, file); rivals.isOthers || rivals.isLost && !isDecidedByLog || err != nil {
 		return rivals, err
 	}
 
@@ -192,52 +208,105 @@ func (s *Source) holdsFile(path string, file *logFile) bool {
 }
 
 // judgeByLog decides whether f belongs to a log that has committed a position.
-func (l *RotatedLog) judgeByLog(f *os.File, file *logFile, log string, at logPosition) (_ verdict, err error) {
+func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, log string, at logPosition) (_ verdict, err error) {
 	// The file's time must not be from before the position.
 	if file.info, err = f.Stat(); err != nil {
 		return verdict{}, err
 	}
 
 	s, since, hasShape := l.source, at.Log.Shapes[file.name.shape], at.Log.hasShape(file.name)
-	isLogs, guess := hasShape && file.modified() >= since, verdict{waitsFor: log, isGuess: true}
+	if isFinished, err := s.isAmong(ctx, f, at.Log.Finished); isFinished || err != nil {
+		return verdict{isOthers: true}, err
+	}
+
+	// Without proof, the name and the time count only for files of which the log may have no trace.
+	fits := hasShape && file.modified() >= since
+	isLogs := fits && (file.name.shape == "" || file.modified() <= at.Log.listedSince())
+	wait, guess := verdict{waitsFor: log}, verdict{waitsFor: log, isGuess: true}
+	if fits && !isLogs && !file.name.isPlain {
+		if text, err := s.sumText(ctx, f, math.MaxInt64); text.IsTorn || err != nil {
+			return wait, err // the compression is under way
+		}
+	}
+
 	if live, err := disk.OpenRegular(s.Spec.Access, log); err == nil {
 		defer live.Close()
-		switch isAtPath := s.isSame(live, at.id); {
+		switch isAtPath := s.isSame(live, at.id) && s.hasInodeOf(live, at.trace()); {
 		case isLogs:
 			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
 			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)
 			return verdict{isOthers: !isYounger}, nil
-		case isAtPath && (s.beginsWith(live, f) || at.id.HeadLen == 0 && file.modified() > at.Log.Modified):
-			return guess, nil // a copy, after which the log may be emptied
-		case isAtPath:
-			return verdict{wasShifted: hasShape}, nil
+		case isAtPath && (!fits || at.Sum.Zeros == 0 || s.hasByteAt(live, at.Sum.Zeros)):
+			return s.judgeBesideLog(ctx, f, file, live, at)
 		}
 	}
 
-	view, err := s.viewLog(log, at)
+	view, err := s.viewLog(ctx, log, at)
 	if err != nil {
 		return verdict{}, err
 	}
 
-	if _, err := file.check(func(*os.File) bool { return true }); err != nil {
+	if _, err := file.check(func(*os.File) (bool, error) { return true, nil }); err != nil {
 		return verdict{}, err // the listing may be that of an empty mount
 	}
 
-	switch {
-	case isLogs && (view.own >= 0 || view.live != nil || !file.name.isPlain || at.Log.Modified == 0 || file.modified() <= at.Log.Modified):
-		return verdict{isOthers: true}, nil
-	case hasShape && !isLogs:
-		return verdict{wasShifted: true}, nil
-	case view.own < 0:
-		return guess, nil // the log has ended, or its run is ahead of its checkpoint
-	}
-
 	index := slices.IndexFunc(view.files, func(listed logFile) bool { return listed.path == file.path })
-	if index >= 0 && view.files[index].modified() >= view.ownSince() {
-		return verdict{waitsFor: log}, nil
+	switch isLater := file.modified() > at.Log.Modified; {
+	case isLogs && (view.own >= 0 || view.live != nil || !file.name.isPlain || at.Log.Modified == 0 || !isLater):
+		return verdict{isOthers: true}, nil
+	case hasShape && index >= 0 && index == view.own:
+		return verdict{isOthers: true}, nil
+	case hasShape && !fits:
+		return verdict{wasShifted: true}, nil
+	case view.own < 0 && fits && isLater && view.live != nil:
+		return wait, nil // the log reads the file, or reports a gap
+	case view.own < 0:
+		guess.repeats = view.leftCopy != nil && view.leftCopy.path == file.path && !file.name.isPlain && at.Offset > 0
+		return guess, nil // the log has ended, or its run is ahead of its checkpoint
+	case index >= 0 && view.files[index].modified() >= view.earliest(view.first):
+		return wait, nil
 	}
 
 	return verdict{}, nil
+}
+
+// judgeBesideLog decides about f while the file of the log's position is at its path. f can only be a copy, after which the log may be emptied.
+func (s *Source) judgeBesideLog(ctx context.Context, f *os.File, file *logFile, live *os.File, at logPosition) (verdict, error) {
+	hasShape := at.Log.hasShape(file.name)
+	if at.wasEmpty() {
+		if isOld, err := at.isBeforeEmpty(file); !isOld || err != nil {
+			return verdict{waitsFor: live.Name(), isGuess: true}, err
+		}
+	}
+
+	if isCopy, err := s.beginsWith(ctx, live, f); isCopy || err != nil {
+		return verdict{waitsFor: live.Name(), isGuess: !hasShape || at.Log.Renames}, err
+	}
+
+	// The log may have been emptied since it was looked at.
+	if !s.isSame(live, at.id) {
+		return verdict{}, errMoved
+	}
+
+	return verdict{wasShifted: hasShape && file.modified() < at.Log.Shapes[file.name.shape]}, nil
+}
+
+// hasByteAt reports whether a log that begins with zero bytes still has its first line.
+func (s *Source) hasByteAt(f *os.File, offset int64) bool {
+	var first [1]byte
+	_, _ = f.ReadAt(first[:], offset) // at the end, it stays zero
+	return first[0] != 0
+}
+
+// isAmong reports whether f is one of some files, which may have been renamed or compressed.
+func (s *Source) isAmong(ctx context.Context, f *os.File, files []fileTrace) (bool, error) {
+	for _, trace := range files {
+		if isMoved, err := s.isMoved(ctx, f, trace); isMoved || err != nil {
+			return isMoved, err
+		}
+	}
+
+	return false, nil
 }
 
 // findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
@@ -245,10 +314,19 @@ func (l *RotatedLog) judgeByLog(f *os.File, file *logFile, log string, at logPos
 func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (rival string, hasRead bool, _ error) {
 	for _, path := range earlierPaths(file) {
 		at, err := l.positionOf(ctx, path)
+		if err != nil {
+			return "", false, err
+		}
+
+		if at.id.HeadLen == 0 {
+			continue
+		}
+
+		isNamed, err := l.isLaterName(ctx, f, file, path, append(at.Log.Finished, at.trace()))
 		switch {
 		case err != nil:
 			return "", false, err
-		case at.id.HeadLen == 0 || !l.source.isSame(f, at.id) && !l.source.isPacked(f, at.id):
+		case !isNamed:
 		case at.File != "":
 			return path, true, nil
 		case rival == "" || l.source.holdsFile(rival, file):
@@ -257,6 +335,23 @@ func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (
 	}
 
 	return rival, false, nil
+}
+
+// isLaterName reports whether f is one of the files that the partition at an earlier path has had. Only a rotation
+// changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
+func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile, earlier string, files []fileTrace) (bool, error) {
+	isMoved, err := l.source.isAmong(ctx, f, files)
+	if !isMoved || file.path == earlier+file.name.packing || slices.ContainsFunc(files, func(trace fileTrace) bool { return l.source.isSame(f, trace.ID) }) {
+		return isMoved, err
+	}
+
+	log := filepath.Join(filepath.Dir(file.path), file.name.log())
+	if _, err := os.Lstat(log); err == nil || log == l.path {
+		return true, nil
+	}
+
+	at, err := l.positionOf(ctx, log)
+	return at.hasFile(), err
 }
 
 // earlierPaths returns the paths that a rotated file may have had since it was rotated.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/internal/records"
@@ -15,7 +16,8 @@ type logPosition struct {
 	records.Position
 	Log logMemory `json:"log"`
 
-	id records.Identity // of the file; zero before the first claim
+	id    records.Identity // of the file; zero before the first claim
+	claim logClaim
 }
 
 // logMemory is what a run needs if its file has left the path. Times are the file system's, in
@@ -29,7 +31,16 @@ type logMemory struct {
 	Shapes map[string]int64 `json:"shapes,omitempty"`
 	// Renames means that the file was renamed to the last of these shapes, not copied.
 	Renames bool `json:"renames,omitempty"`
+	// Truncates means that the log was seen to be copied and emptied.
+	Truncates bool `json:"truncates,omitempty"`
+	// Finished has the last files that were read before this one, if another partition may ask about them.
+	Finished []fileTrace `json:"finished,omitempty"`
+	// ListsAll means that Finished was kept since the first of Shapes was found.
+	ListsAll bool `json:"lists_all,omitempty"`
 }
+
+// maxFinished limits logMemory.Finished.
+const maxFinished = 8
 
 func parseLogPosition(record checkpoint.Record) (at logPosition, err error) {
 	if at.Position, err = records.ParsePosition(record.Position); err != nil {
@@ -40,6 +51,14 @@ func parseLogPosition(record checkpoint.Record) (at logPosition, err error) {
 		if err := json.Unmarshal(record.Position.Token, &at); err != nil {
 			return at, fmt.Errorf("position %q of a log: %w", record.Position.Token, err)
 		}
+	}
+
+	if at.claim, err = parseLogClaim(record.Source); err != nil {
+		return at, err
+	}
+
+	if at.File == "" {
+		at.Log.Born, at.Log.Modified = at.claim.Born, at.claim.Modified
 	}
 
 	if recorded := cmp.Or(at.File, record.Source); recorded != "" {
@@ -55,6 +74,30 @@ func startAfter(end records.Position) records.Position {
 }
 
 func (p logPosition) hasFile() bool { return p.id != records.Identity{} }
+
+// wasEmpty reports whether the position is in a first file that had no content at a known time.
+func (p logPosition) wasEmpty() bool { return p.id.HeadLen == 0 && p.Log.Modified > 0 }
+
+func (p logPosition) trace() fileTrace {
+	return fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, Modified: p.Log.Modified, offset: p.Offset}
+}
+
+func (m *logMemory) addFinished(file fileTrace) {
+	m.Finished = append(m.Finished[max(len(m.Finished)+1-maxFinished, 0):], file)
+}
+
+// listedSince returns a time after which each file of the log is in Finished, or is yet to be finished. A compressed
+// file may have the time of its compression, so the older half of the list is a margin.
+func (m logMemory) listedSince() int64 {
+	switch {
+	case len(m.Finished) == maxFinished:
+		return m.Finished[maxFinished/2].Modified
+	case m.ListsAll:
+		return 0
+	}
+
+	return math.MaxInt64
+}
 
 // hasShape reports whether names of this shape are those of the log's files.
 func (m logMemory) hasShape(name rotatedName) bool {

@@ -1,13 +1,13 @@
 package filesource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -62,12 +62,11 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	case lost != nil:
 		return lost
 	case l.at.hasFile():
-		lost = records.VerifyIdentity(live, l.at.id, l.source.Shared)
+		lost = l.verifyOwn(ctx, live)
 	}
 
 	// An empty file looks the same after any number of rotations.
-	wasEmpty := l.at.id.HeadLen == 0 && l.at.Log.Modified > 0
-	if lost == nil && !wasEmpty {
+	if lost == nil && !l.at.wasEmpty() {
 		_, err := l.continueIn(ctx, live, nil)
 		return err
 	}
@@ -76,16 +75,20 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 		live.Close()
 	}
 
+	if lost != nil && !errors.Is(lost, connectors.ErrGap) {
+		return lost
+	}
+
 	view, err := l.view(ctx)
 	if err != nil {
 		return err
 	}
 
-	if wasEmpty && view.own < 0 {
-		return l.openAfterEmpty(ctx, view, lost == nil)
+	if l.at.wasEmpty() {
+		return l.openAfterEmpty(ctx, view, lost)
 	}
 
-	own, err := l.findOwn(view)
+	own, err := l.findOwn(ctx, view)
 	if err != nil {
 		return err
 	}
@@ -105,9 +108,23 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	return l.openSuccessor(ctx, view)
 }
 
+// verifyOwn returns a gap unless the file at the path is that of the position. A new file that has got its inode must have its text too.
+func (l *RotatedLog) verifyOwn(ctx context.Context, f *os.File) error {
+	s, trace := l.source, l.at.trace()
+	if err := records.VerifyIdentity(f, l.at.id, s.Shared); err != nil || s.hasInodeOf(f, trace) {
+		return err
+	}
+
+	if hasText, err := s.hasText(ctx, f, trace); hasText || err != nil {
+		return err
+	}
+
+	return disk.GapError(fmt.Errorf("%s is not the file that was read so far, but a new one with the same inode", f.Name()))
+}
+
 // findOwn returns the file of the position if it may have unread records, or nil. If the partition's file was a rotated one
 // from the beginning, its log may have shifted or compressed it since.
-func (l *RotatedLog) findOwn(view *logView) (*logFile, error) {
+func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, error) {
 	switch {
 	case view.own >= 0:
 		return &view.files[view.own], nil
@@ -126,8 +143,8 @@ func (l *RotatedLog) findOwn(view *logView) (*logFile, error) {
 				continue
 			}
 
-			isFound, err := file.check(func(f *os.File) bool {
-				return l.at.id.HeadLen > 0 && l.source.isSame(f, l.at.id) || l.source.isPacked(f, l.at.id)
+			isFound, err := file.check(func(f *os.File) (bool, error) {
+				return l.isLaterName(ctx, f, &file, l.path, []fileTrace{l.at.trace()})
 			})
 			if isFound || err != nil {
 				return &file, err
@@ -152,8 +169,8 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 		}
 
 		if at.hasFile() && l.claim.Late {
-			view, err := l.source.viewLog(filepath.Join(filepath.Dir(l.path), name.log()), at)
-			if err != nil || view.own >= 0 && view.files[view.own].name.shape == name.shape {
+			view, err := l.source.viewLog(ctx, filepath.Join(filepath.Dir(l.path), name.log()), at)
+			if err != nil || view.own >= 0 && view.files[view.own].name.shape == name.shape || view.leftCopy != nil && view.leftCopy.name.shape == name.shape {
 				return true, err
 			}
 		}
@@ -186,35 +203,42 @@ func (l *RotatedLog) continueIn(ctx context.Context, f *os.File, view *logView) 
 	return true, l.openAt(f, l.at.Position, view, index)
 }
 
-// openAfterEmpty opens the first file that was written to after the log was found empty.
-func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, isAtPath bool) error {
-	if from := view.firstAfter(l.at.Log.Modified); from >= 0 {
-		if f, index, err := l.pickNext(ctx, view, from); err != nil {
+// openAfterEmpty opens the first file that was written to after the log was found empty. lost is nil if the empty file is at its path.
+func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost error) error {
+	if len(view.files) > 0 {
+		f, index, err := l.pickNext(ctx, view, 0)
+		if err != nil {
 			return err
 		} else if f != nil {
 			return l.openAt(f, startAfter(l.at.Position), view, index)
 		}
+
+		if lost != nil {
+			l.waiting.IsBusy = view.own >= 0 // the writer may still have the file open
+			return nil
+		}
+	}
+
+	if lost != nil {
+		if isExcused, err := l.isExcused(ctx); !isExcused {
+			return cmp.Or(err, lost)
+		}
+
+		return l.openSuccessor(ctx, view)
 	}
 
 	// The file wasn't renamed, and a copy of it would be younger.
 	view.others = slices.DeleteFunc(view.others, func(file logFile) bool {
-		isOlder, _ := file.check(func(f *os.File) bool { return birthTime(f) <= l.at.Log.Modified })
-		return isAtPath && (isOlder || view.live == nil || view.live.modified() == l.at.Log.Modified)
+		isOlder, _ := file.check(func(f *os.File) (bool, error) { return birthTime(f) <= l.at.Log.Modified, nil })
+		return isOlder || view.live == nil || view.live.modified() == l.at.Log.Modified
 	})
 
-	return l.openSuccessor(ctx, view)
-}
-
-// openSuccessor opens the file at the path after the finished one has gone. Any doubt whether that is the next one is a gap.
-func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
-	if !l.isNew {
-		if err := l.checkNothingMissed(view); err != nil {
-			return err
-		}
+	if !l.isNew || view.live == nil {
+		return l.openSuccessor(ctx, view)
 	}
 
-	if view.live == nil {
-		return nil
+	if err := l.checkNothingMissed(ctx, view); err != nil {
+		return err
 	}
 
 	f, err := view.live.open()
@@ -222,144 +246,10 @@ func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
 		return err
 	}
 
-	if !view.hasLiveContent() {
-		defer f.Close()
-		if l.isNew || !errors.Is(records.VerifyIdentity(f, l.at.id, l.source.Shared), records.ErrRewritten) {
-			return nil
-		}
-
-		return l.checkIsAnother(f) // it may have been emptied
-	}
-
-	isOurs, err := l.mayBegin(ctx, f, false)
-	if isOurs {
-		err = l.checkIsAnother(f)
-	}
-
-	if !isOurs || err != nil {
+	if isOurs, err := l.mayBegin(ctx, f, true); !isOurs {
 		f.Close()
 		return err
 	}
 
-	return l.openAt(f, startAfter(l.at.Position), view, len(view.files))
-}
-
-// checkIsAnother returns an error unless f is clearly a new file, and not the finished one after a change or a restore.
-func (l *RotatedLog) checkIsAnother(f *os.File) error {
-	if l.at.id.HeadLen == 0 {
-		return nil
-	}
-
-	mismatch, born := records.VerifyIdentity(f, l.at.id, l.source.Shared), birthTime(f)
-	switch {
-	case mismatch == nil:
-		return errMoved
-	case errors.Is(mismatch, records.ErrRewritten) && (l.at.Log.Born == 0 || born == 0 || born == l.at.Log.Born),
-		l.source.isCopy(f, l.at.id),
-		changeTime(l.path) < l.at.Log.Born,              // it was hidden by a mount
-		!l.wasFinished && followLinks(l.path) != l.path: // the link may have led to other files in between
-		return mismatch
-	}
-
-	return nil
-}
-
-// checkNothingMissed returns a gap if the log was rotated after the position, whose file has gone. The rest of that
-// file may be lost, and so may whole files.
-func (l *RotatedLog) checkNothingMissed(view *logView) error {
-	if view.live == nil && l.at.Log.Modified == 0 {
-		return nil
-	}
-
-	missed := func(path string) error {
-		return disk.GapError(fmt.Errorf("%s was written to after the position, record %d, but the file of that position has left the log %s", path, l.at.Record, l.path))
-	}
-
-	isOwnPacked := l.wasFinished // one file that can't be read may be the finished one
-	for _, file := range slices.Concat(view.files, view.others) {
-		if file.modified() <= l.at.Log.Modified || !l.at.Log.hasShape(file.name) && (view.live == nil || l.source.partitionAt(file.path) != "") {
-			continue
-		}
-
-		if file.name.isForeign() && isOwnPacked {
-			isOwnPacked = false
-			continue
-		}
-
-		if f, err := view.openUnlessRedundant(&file); err != nil {
-			return err
-		} else if f != nil {
-			f.Close()
-			return missed(file.path)
-		}
-	}
-
-	// The file may have grown, and got a name such as app.log.old.
-	listed, err := l.source.listings.listDirectory(filepath.Dir(l.path))
-	if err != nil || l.wasFinished || l.at.id.HeadLen == 0 {
-		return disk.ClassifyError(err)
-	}
-
-	stem := strings.TrimSuffix(filepath.Base(l.path), filepath.Ext(l.path))
-	for _, name := range listed.names {
-		if !strings.HasPrefix(name, stem) {
-			continue
-		}
-
-		if path := filepath.Join(filepath.Dir(l.path), name); path != l.path && l.source.partitionAt(path) == "" && l.hasGrownAt(path) {
-			return missed(path)
-		}
-	}
-
-	return nil
-}
-
-func (l *RotatedLog) hasGrownAt(path string) bool {
-	f, err := disk.OpenRegular(l.source.Spec.Access, path)
-	if err != nil {
-		return false // the position's file could be opened
-	}
-
-	defer f.Close()
-	info, err := f.Stat()
-	return err == nil && info.ModTime().UnixNano() > l.at.Log.Modified && l.source.isSame(f, l.at.id)
-}
-
-// openIdentified opens the file that a claim identifies. A log that was never read begins in the oldest
-// file that the configured path matches.
-func (s *Source) openIdentified(ctx context.Context, path, recorded string) (*os.File, error) {
-	if recorded != "" || s.glob == "" {
-		return disk.OpenRegular(s.Spec.Access, path)
-	}
-
-	for ctx.Err() == nil {
-		if f, err := s.openOldest(path); !errors.Is(err, errMoved) {
-			return f, err
-		}
-	}
-
-	return nil, ctx.Err()
-}
-
-func (s *Source) openOldest(path string) (*os.File, error) {
-	view, err := s.viewLog(path, logPosition{})
-	if err != nil {
-		return nil, err
-	}
-
-	for _, file := range view.files {
-		if s.partitionAt(file.path) == "" {
-			continue
-		}
-
-		if f, err := view.openUnlessRedundant(&file); f != nil || err != nil {
-			return f, err
-		}
-	}
-
-	if view.live == nil {
-		return nil, os.ErrNotExist
-	}
-
-	return view.live.open()
+	return l.openAt(f, l.at.Position, view, len(view.files))
 }

@@ -2,6 +2,7 @@ package filesource
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"math"
@@ -10,8 +11,6 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/mqbridge/mqb/connectors/internal/records"
 )
 
 // logView has the files of a log at one moment.
@@ -19,24 +18,43 @@ type logView struct {
 	live   *logFile  // nil if there is none
 	files  []logFile // the rotated ones, oldest first
 	own    int       // the index of the position's file in files, or -1
+	first  int       // the index of the first file that may have unread records
 	others []logFile // their names fit, but nothing shows that they are the log's, or they can't be read
+
+	leftCopy   *logFile // has the text of the position, but is left to its own partition
+	keepsInode bool     // the live file is that of the position, though it may have been emptied
 }
 
 // viewLog lists the log at a path, and searches its rotated files for that of the position. If that has a
 // name of a new shape, all names of this shape count.
-func (s *Source) viewLog(path string, at logPosition) (*logView, error) {
+func (s *Source) viewLog(ctx context.Context, path string, at logPosition) (*logView, error) {
 	live, rotated, err := s.listLog(path)
 	if err != nil {
 		return nil, err
 	}
 
-	own, err := s.findFile(rotated, at)
+	view := &logView{live: live}
+	if live != nil && at.hasFile() {
+		view.keepsInode, err = live.check(func(f *os.File) (bool, error) { return s.hasInodeOf(f, at.trace()), nil })
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	own, err := view.findFile(ctx, rotated, at)
 	if err != nil {
 		return nil, err
 	}
 
-	view := &logView{live: live}
 	for _, file := range rotated {
+		if at.wasEmpty() && (own == nil || file.path != own.path) {
+			if isOld, err := at.isBeforeEmpty(&file); err != nil {
+				return nil, err
+			} else if isOld {
+				continue
+			}
+		}
+
 		if !file.name.isForeign() && (at.Log.hasShape(file.name) || own != nil && file.name.shape == own.name.shape) {
 			view.files = append(view.files, file)
 		} else {
@@ -46,62 +64,80 @@ func (s *Source) viewLog(path string, at logPosition) (*logView, error) {
 
 	sortRotated(view.files)
 	view.own = slices.IndexFunc(view.files, func(file logFile) bool { return own != nil && file.path == own.path })
-	view.placeEmptyOwn()
+	if !at.wasEmpty() {
+		view.first = max(view.own, 0)
+	}
+
 	return view, nil
 }
 
-// placeEmptyOwn moves an empty file of the position after the files that were created before it. A program may
-// write to the previous file for a while, which then looks newer.
-func (v *logView) placeEmptyOwn() {
-	born := func(file logFile) (time int64) {
-		_, _ = file.check(func(f *os.File) bool { time = birthTime(f); return true }) // a later step notices if it has moved
-		return time
-	}
-
-	for ; v.own >= 0 && v.own+1 < len(v.files) && v.files[v.own].info.Size() == 0; v.own++ {
-		if next := born(v.files[v.own+1]); next == 0 || next >= born(v.files[v.own]) {
-			return
-		}
-
-		v.files[v.own], v.files[v.own+1] = v.files[v.own+1], v.files[v.own]
-	}
-}
-
-// ownSince returns a time that divides the files before that of the position from the others.
-func (v *logView) ownSince() int64 {
-	since := v.earliest(v.own)
-	if v.own > 0 && v.files[v.own].info.Size() == 0 {
-		since = max(since, min(v.files[v.own-1].modified()+1, v.earliest(v.own+1)))
-	}
-
-	return since
-}
-
 // findFile returns the file of a position, or else a copy of it, or nil.
-func (s *Source) findFile(files []logFile, at logPosition) (*logFile, error) {
+func (v *logView) findFile(ctx context.Context, files []logFile, at logPosition) (*logFile, error) {
 	if !at.hasFile() {
 		return nil, nil
 	}
 
-	isSame := func(f *os.File, id records.Identity) bool {
-		return s.isSame(f, id) && (id.HeadLen > 0 || at.Log.Born == 0 || at.Log.Born == birthTime(f))
+	isRenamed := func(f *os.File, file *logFile) (bool, error) { return file.source.isRenamed(ctx, f, at.trace()) }
+	isCopy := func(isPlain, mayBeShort bool) func(*os.File, *logFile) (bool, error) {
+		return func(f *os.File, file *logFile) (bool, error) {
+			if file.name.isPlain != isPlain || changeTime(file.path) < at.Log.Born {
+				return false, nil
+			}
+
+			return v.isCopyOf(ctx, f, file, at, mayBeShort)
+		}
+	}
+
+	tests := []func(*os.File, *logFile) (bool, error){isRenamed, isCopy(true, false), isCopy(false, false)}
+	if v.keepsInode && at.Sum.HasText() {
+		tests = append(tests, isCopy(true, true), isCopy(false, true))
 	}
 
 	slices.SortFunc(files, func(a, b logFile) int { return cmp.Compare(b.modified(), a.modified()) })
-	for _, matches := range []func(*os.File, records.Identity) bool{isSame, s.isCopy, s.isPacked} {
-		for i, file := range files {
-			isFound, err := file.check(func(f *os.File) bool {
-				// An empty file without a commit has only its inode, which a later file may reuse. So it can't prove a new shape.
-				isGuess := at.id.HeadLen == 0 && at.Log.Modified == 0 && !at.Log.hasShape(file.name)
-				return !isGuess && matches(f, at.id) && !file.name.isForeign()
+	for _, test := range tests {
+		for i := range files {
+			file := &files[i]
+			isFound, err := file.check(func(f *os.File) (bool, error) {
+				if file.name.isForeign() {
+					return false, nil
+				}
+
+				return test(f, file)
 			})
 			if isFound || err != nil && (at.Log.hasShape(file.name) || !errors.Is(err, fs.ErrPermission)) {
-				return &files[i], err
+				return file, err
 			}
 		}
 	}
 
 	return nil, nil
+}
+
+// isCopyOf reports whether the position moves to f, which is not its own file. A log may get lines after it was
+// copied and before it is emptied, so only then may the copy be shorter.
+func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at logPosition, mayBeShort bool) (bool, error) {
+	match, sum, err := file.source.compareText(ctx, f, at.trace())
+	switch {
+	case match == otherText:
+		return false, err
+	case match == shorterText && at.Sum.HasText():
+		if mayBeShort {
+			file.shortSum = sum
+		}
+
+		return mayBeShort, nil
+	case v.live != nil || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
+		return true, nil
+	}
+
+	// The name has gone, and nothing of its file was left to read. Its partition may have retired, so it would never read a
+	// later export that begins with the same records. Only a compression makes a copy and then deletes the original.
+	if !file.name.isPlain && (at.Log.hasShape(file.name) || match == sameText) {
+		return true, nil
+	}
+
+	v.leftCopy = file
+	return false, nil
 }
 
 // sortRotated sorts files from the oldest to the newest. Dates in their names decide. Otherwise their times do,
@@ -192,13 +228,13 @@ func (v *logView) firstAfter(time int64) int {
 func (v *logView) hasLiveContent() bool { return v.live != nil && v.live.id.HeadLen > 0 }
 
 // openUnlessRedundant returns nil for a redundant file.
-func (v *logView) openUnlessRedundant(file *logFile) (*os.File, error) {
+func (v *logView) openUnlessRedundant(ctx context.Context, file *logFile) (*os.File, error) {
 	f, err := file.open()
 	if err != nil {
 		return nil, err
 	}
 
-	if isRedundant, err := v.isRedundant(f, file); isRedundant || err != nil {
+	if isRedundant, err := v.isRedundant(ctx, f, file); isRedundant || err != nil {
 		f.Close()
 		return nil, err
 	}
@@ -208,7 +244,7 @@ func (v *logView) openUnlessRedundant(file *logFile) (*os.File, error) {
 
 // isRedundant reports whether a rotated file has nothing of its own: it is empty, or it is a copy whose original still
 // exists. Such a copy may be incomplete.
-func (v *logView) isRedundant(f *os.File, file *logFile) (bool, error) {
+func (v *logView) isRedundant(ctx context.Context, f *os.File, file *logFile) (bool, error) {
 	if isUnfinished(f) || len(file.source.readHead(f)) == 0 {
 		return true, nil
 	}
@@ -223,7 +259,14 @@ func (v *logView) isRedundant(f *os.File, file *logFile) (bool, error) {
 	}
 
 	for _, original := range originals {
-		if isCopy, err := original.check(func(all *os.File) bool { return file.source.beginsWith(all, f) }); isCopy || err != nil {
+		isCopy, err := original.check(func(all *os.File) (bool, error) {
+			if !original.isLive() && original.name.label == file.name.label {
+				return file.source.sharesEnds(all, f), nil // it is being compressed, and we get here twice a second
+			}
+
+			return file.source.beginsWith(ctx, all, f)
+		})
+		if isCopy || err != nil {
 			return isCopy, err
 		}
 	}

@@ -159,8 +159,8 @@ func (l *logger) move(file *writtenFile, to string) {
 func (l *logger) remove(file *writtenFile) {
 	l.note("delete %s", filepath.Base(file.path))
 	must(l, os.Remove(file.path))
-	file.path = ""
 	l.noteDeletion(l, file)
+	file.path = ""
 }
 
 // planRotation adds the steps of a rotation.

@@ -33,12 +33,13 @@ type RotatedLog struct {
 	at     logPosition // while there is a current file, only at.Log is up to date
 	isNew  bool        // the partition has not begun a file
 
-	rechecked   bool  // current was read again after a later file had records
-	isBusy      bool  // see IdleState
-	isCopy      bool  // current is a copy of the position's file
-	wasFinished bool  // this run has read the position's file to its end after it had left the path
-	openedAt    int64 // when current had last been written to before it was opened
-	latest      int64 // limits at.Log.Modified
+	rechecked     bool  // current was read again after a later file had records
+	isBusy        bool  // see IdleState
+	isCopy        bool  // current is a copy of the position's file
+	wasFinished   bool  // this run has read the position's file to its end after it had left the path
+	hasLeftFolder bool  // that file was moved to another folder
+	openedAt      int64 // when current had last been written to before it was opened
+	latest        int64 // limits at.Log.Modified
 
 	stamp     string     // of the path before the last resume
 	waiting   idle.State // while there is no current file
@@ -81,7 +82,7 @@ func (l *RotatedLog) readOrMove(ctx context.Context) (*message.Batch, error) {
 		}
 	}
 
-	if l.at.id.HeadLen == 0 && l.at.Log.Modified == 0 && !l.endsAtEnd() {
+	if l.at.id.HeadLen == 0 && !l.at.AtEnd && !l.endsAtEnd() {
 		return l.leaveEmpty()
 	}
 
@@ -103,8 +104,8 @@ func (l *RotatedLog) readOrMove(ctx context.Context) (*message.Batch, error) {
 	return l.completeBatch(batch)
 }
 
-// leaveEmpty closes a first file that is empty. It returns a batch without records, which commits when that
-// was. Otherwise nobody could tell later which rotated files are newer.
+// leaveEmpty closes a first file that is empty. It returns a batch without records, which commits that
+// nothing is lost if the file is deleted.
 func (l *RotatedLog) leaveEmpty() (*message.Batch, error) {
 	l.at.AtEnd, l.at.File = true, l.at.id.String()
 	l.at.Log.Modified, l.stamp = l.openedAt, ""
@@ -141,7 +142,11 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 		l.at.Position, l.at.id = l.current.Position(), l.current.Identity()
 	}
 
-	view, err := l.source.viewLog(l.path, l.at)
+	view, err := l.source.viewLog(ctx, l.path, l.at)
+	if err == nil && view.keepsInode && (view.own >= 0 || l.at.wasEmpty() && len(view.files) > 0) {
+		l.at.Log.Truncates = true
+	}
+
 	if err != nil || view.own < 0 || l.at.Log.hasShape(view.files[view.own].name) {
 		return view, err
 	}
@@ -156,15 +161,20 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 	}
 
 	if isTaken {
-		return l.source.viewLog(l.path, logPosition{Log: l.at.Log})
+		without := logPosition{Log: l.at.Log, claim: l.at.claim}
+		if !l.at.wasEmpty() {
+			without.Log.Modified = 0
+		}
+
+		return l.source.viewLog(ctx, l.path, without)
 	}
 
 	if l.at.Log.Shapes == nil {
-		l.at.Log.Shapes = map[string]int64{}
+		l.at.Log.Shapes, l.at.Log.ListsAll = map[string]int64{}, true
 	}
 
-	l.at.Log.Shapes[own.name.shape] = view.ownSince()
-	l.at.Log.Renames, err = own.check(func(f *os.File) bool { return l.source.isSame(f, l.at.id) })
+	l.at.Log.Shapes[own.name.shape] = view.earliest(view.first)
+	l.at.Log.Renames, err = own.check(func(f *os.File) (bool, error) { return l.source.isSame(f, l.at.id), nil })
 	return view, err
 }
 
@@ -232,7 +242,7 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 	}
 
 	l.at.Position = l.current.Position()
-	l.at.AtEnd, l.wasFinished = true, true
+	l.at.AtEnd, l.wasFinished, l.hasLeftFolder = true, true, l.isInOtherFolder()
 	return nil, l.resume(ctx)
 }
 
@@ -263,7 +273,7 @@ func (l *RotatedLog) finishFile(ctx context.Context, mayHaveRest bool) (_ *messa
 func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *os.File, index int, err error) {
 	for index = from; index < len(view.files); index++ {
 		file := &view.files[index]
-		if f, err = view.openUnlessRedundant(file); err != nil {
+		if f, err = view.openUnlessRedundant(ctx, file); err != nil {
 			return nil, 0, err
 		} else if f == nil {
 			continue
@@ -292,6 +302,9 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	isOwn := l.source.isSame(f, l.at.id) || !l.at.hasFile()
 	claim := l.claim
 	claim.Record.Source, at.File = "", ""
+	if at.Offset > 0 && view != nil && index < len(view.files) {
+		at.Sum = cmp.Or(view.files[index].shortSum, at.Sum)
+	}
 
 	var next *records.Reader
 	info, err := f.Stat()
@@ -309,6 +322,11 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 		return errors.Join(errMoved, next.Close())
 	}
 
+	next.SumPositions(l.at.Log.Truncates)
+	if at.Offset == 0 && l.at.Offset > 0 && l.mayBeAsked() {
+		l.at.Log.addFinished(l.at.trace())
+	}
+
 	if l.latest = math.MaxInt64; view != nil && index < len(view.files) {
 		l.latest = view.earliest(index+1) - 1
 	}
@@ -317,7 +335,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 		l.claim.Log.Info("the log was rotated: continue in another file", "file", f.Name(), "record", at.Record)
 	}
 
-	l.at.id, l.at.Log.Born = next.Identity(), birthTime(f)
+	l.at.Position, l.at.id, l.at.Log.Born = at, next.Identity(), birthTime(f)
 	if l.openedAt = max(min(info.ModTime().UnixNano(), l.latest), 1); l.at.id.HeadLen > 0 {
 		l.at.Log.Modified = l.openedAt
 	}

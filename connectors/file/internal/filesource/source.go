@@ -1,13 +1,12 @@
 // Package filesource is the input "file". It lists files as partitions, and follows logs across rotations.
 //
 // A log and its rotated files are one partition. Positions name the file, so a run finds it under its new name.
-// A new log whose first 4 KiB equal those of the old one looks like a log that grew.
+// Under its own name, a file is known by its inode and its first 4 KiB. Under another one, it needs proof (log_proof.go).
 package filesource
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net/url"
@@ -46,6 +45,7 @@ type Source struct {
 	folder   fs.FS       // root, for a pattern
 	opened   atomic.Bool // by an earlier run
 	listings listings
+	known    knownTexts
 	patience time.Duration // see RotatedLog.hasPatience
 	isNested bool          // in another input
 
@@ -127,8 +127,7 @@ func (s *Source) FilePath(p connectors.Partition) (string, error) {
 	return filepath.Join(filepath.FromSlash(s.root), rel), nil
 }
 
-// Identify implements connectors.Source. The identity grows with the file until it covers the first
-// 4 KiB.
+// Identify implements connectors.Source.
 func (s *Source) Identify(ctx context.Context, p connectors.Partition, recorded string) (string, error) {
 	name, err := s.FilePath(p)
 	if err != nil {
@@ -147,36 +146,7 @@ func (s *Source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		return s.identifyTaken(name, recorded)
 	}
 
-	f, err := s.openIdentified(ctx, name, recorded)
-	if errors.Is(err, fs.ErrNotExist) {
-		if recorded != "" || len(parseRotated(filepath.Base(name))) > 0 {
-			// Open knows whether unread records were lost.
-			return recorded, nil
-		}
-
-		return "", disk.GapError(fmt.Errorf("%s was deleted before it was read", name))
-	}
-
-	if err != nil {
-		return "", err
-	}
-
-	defer f.Close()
-	if recorded != "" {
-		id, err := records.ParseIdentity(recorded)
-		if err != nil {
-			return "", err
-		}
-
-		if err := records.VerifyIdentity(f, id, s.Shared); err != nil {
-			// Open searches for the file under the name that a rotation gave it. If it finds
-			// none, it stops the partition.
-			return recorded, nil
-		}
-	}
-
-	id, err := records.ReadIdentity(f, s.Shared, records.HeadBytes)
-	return id.String(), err
+	return s.identifyLog(ctx, name, recorded)
 }
 
 // Open implements connectors.Source.

@@ -1,0 +1,203 @@
+package records
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/message"
+)
+
+// Checksum is the CRC-32C of the decoded text of a file up to End. It leaves out zero bytes at the
+// beginning, since all files of a log may have them. The zero value covers no text.
+type Checksum struct {
+	Zeros, End int64
+	CRC        uint32
+}
+
+var (
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	// sumBuffers are small enough for the processor's cache.
+	sumBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
+)
+
+// HasText reports whether the checksum covers anything but zero bytes.
+func (c Checksum) HasText() bool { return c.End > c.Zeros }
+
+func (c Checksum) appendTo(b []byte) []byte {
+	b = append(strconv.AppendInt(b, c.Zeros, 10), ':')
+	b = append(strconv.AppendInt(b, c.End, 10), ':')
+	return strconv.AppendUint(b, uint64(c.CRC), 16)
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (c Checksum) MarshalText() ([]byte, error) { return c.appendTo(nil), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (c *Checksum) UnmarshalText(text []byte) error {
+	if _, err := fmt.Sscanf(string(text), "%d:%d:%x", &c.Zeros, &c.End, &c.CRC); err != nil || c.Zeros < 0 || c.End < c.Zeros {
+		return fmt.Errorf("%q is not a checksum", text)
+	}
+
+	return nil
+}
+
+// add continues the checksum with the next piece of a text, at most up to end. It reports whether more text may follow.
+func (c *Checksum) add(ctx context.Context, text content.Reader, end int64) (hasMore bool, _ error) {
+	buffer := sumBuffers.Get().(*[64 << 10]byte)
+	defer sumBuffers.Put(buffer)
+
+	n, isEnd, err := text.ReadAt(ctx, buffer[:min(int64(len(buffer)), end-c.End)], c.End)
+	piece := buffer[:n]
+	if !c.HasText() {
+		piece = bytes.TrimLeft(piece, "\x00")
+		c.Zeros += int64(n - len(piece))
+	}
+
+	c.End, c.CRC = c.End+int64(n), crc32.Update(c.CRC, castagnoli, piece)
+	return !isEnd && err == nil, err
+}
+
+// Text describes the beginning of the text of a file.
+type Text struct {
+	Sum     Checksum
+	HasMore bool // text follows Sum.End
+	IsTorn  bool // it ends inside compressed or encrypted data
+}
+
+// SumText reads the text of f up to end. A text that can't be decoded ends there.
+func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text, _ error) {
+	budget := s.Budget
+	if budget == nil {
+		budget = message.NewBudget(message.DefaultBudget)
+	}
+
+	text, err := s.newContent(f, false, budget, defaultMaxRecordBytes, new(format.Findings))
+	if err != nil {
+		return result, nil //nolint:nilerr // its name shows another format
+	}
+
+	defer text.Close()
+	for hasMore := true; hasMore && result.Sum.End < end; {
+		hasMore, err = result.Sum.add(ctx, text, end)
+		text.Release(result.Sum.End)
+	}
+
+	if err == nil {
+		var n int
+		n, _, err = text.ReadAt(ctx, make([]byte, 1), result.Sum.End)
+		result.HasMore = n > 0
+	}
+
+	if err != nil || result.HasMore {
+		return result, disk.ClassifyError(err)
+	}
+
+	// A failing disk must not make a file look like another one.
+	err = text.EndError(true)
+	if result.IsTorn = errors.Is(err, format.ErrTorn); errors.As(err, new(*os.PathError)) {
+		return result, disk.ClassifyError(err)
+	}
+
+	return result, nil
+}
+
+// SumPositions gives positions a checksum, unless the reader continues at one that has none. Call it before the first Read.
+// With skipsZeros, zero bytes at the beginning of the file belong to no record.
+func (r *Reader) SumPositions(skipsZeros bool) {
+	r.hasSum = r.sum.End > 0 || r.position.Offset == 0
+	r.skipsZeros = skipsZeros && !r.input.hasZeroBytes()
+}
+
+// hasZeroBytes reports whether the delimiter or the encoding has zero bytes.
+func (s *Input) hasZeroBytes() bool {
+	config := s.Config.ContentFormat()
+	decoded, _ := io.ReadAll(format.NewTextReader(format.Config{Format: format.Raw, Encoding: config.Encoding}, strings.NewReader("ab"), new(format.Findings)))
+
+	return string(decoded) != "ab" || bytes.IndexByte(config.DelimiterBytes(), 0) >= 0
+}
+
+// extendSum continues the checksum up to the position. It reads the text again, because records are decoded in place.
+func (r *Reader) extendSum() error {
+	sum, hasMore := r.sum, r.hasSum
+	if !hasMore || sum.End >= r.position.Offset {
+		return nil
+	}
+
+	var err error
+	for hasMore && sum.End < r.position.Offset {
+		hasMore, err = sum.add(r.life, r.content, r.position.Offset)
+	}
+
+	if err != nil {
+		return r.wrapError("read", err)
+	}
+
+	if sum.End < r.position.Offset {
+		return r.truncatedError(sum.End)
+	}
+
+	if err := r.checkHead(); err != nil {
+		return err
+	}
+
+	r.sum = sum
+	return nil
+}
+
+// release frees the text before offset, except what the checksum still needs.
+func (r *Reader) release(offset int64) {
+	if r.hasSum {
+		offset = min(offset, r.sum.End)
+	}
+
+	r.content.Release(offset)
+}
+
+// skipZeros moves the position over the zero bytes at the beginning of the file. A program that doesn't append
+// leaves them when it writes to a log that was emptied.
+func (r *Reader) skipZeros(ctx context.Context) error {
+	for hasMore := true; hasMore; {
+		sum := r.sum
+		var err error
+		if hasMore, err = sum.add(ctx, r.content, sum.End+disk.BlockBytes); err != nil {
+			return r.wrapError("read", err)
+		}
+
+		r.sum, r.position.Offset = Checksum{Zeros: sum.Zeros, End: sum.Zeros}, sum.Zeros
+		if r.release(sum.Zeros); sum.HasText() {
+			break
+		}
+	}
+
+	return nil
+}
+
+// checkFirstByte notices that a file which begins with zero bytes was emptied again. Its head can't show that.
+func (r *Reader) checkFirstByte() error {
+	if r.sum.Zeros == 0 || !r.sum.HasText() || !r.isPlainFile() {
+		return nil
+	}
+
+	first := r.head.buffer[:1]
+	n, err := r.file.ReadAt(first, r.sum.Zeros)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return r.wrapError("read", err)
+	}
+
+	if n == 0 || first[0] == 0 {
+		return disk.GapError(fmt.Errorf("%s was %w: its first line has gone; the position is record %d at byte %d", r.file.Name(), ErrRewritten, r.position.Record, r.position.Offset))
+	}
+
+	return nil
+}
