@@ -84,11 +84,12 @@ soak-files:
 soak-drop-folders:
 	MQB_DROP_HISTORIES=2000 MQB_DROP_SEED=$(SEED) $(SOAK_TEST) -run TestDropFolderHistories ./connectors/file
 
-# Generated histories of rotated logs, with kills and freezes. The seed is fixed, because a few other
-# histories meet the limit for new routes in docs/guides/logs.md.
-LOG_SEED ?= 0
+# Generated histories of rotated logs and of other files, with kills, freezes and new seeds.
+# Two earlier releases then judge what mqb loads from the other files. That needs the git history.
 soak-logs:
-	MQB_LOG_HISTORIES=2000 MQB_LOG_SEED=$(LOG_SEED) $(SOAK_TEST) -run TestLogHistories ./connectors/file/internal/filesource
+	MQB_LOG_HISTORIES=10000 MQB_LOG_SEED=$(SEED) MQB_EXPORT_HISTORIES=10000 MQB_EXPORT_SEED=$(SEED) \
+		$(SOAK_TEST) -run 'Test(Log|Export)Histories' ./connectors/file/internal/filesource
+	MQB_EXPORT_HISTORIES=100 MQB_EXPORT_SEED=$(SEED) $(SOAK_TEST) -v ./test/system/exports
 
 # All types of Spark, pandas, polars and DuckDB, into PostgreSQL and into Parquet that all four read.
 soak-programs:

@@ -205,7 +205,7 @@ func (n *simulatedNode) step(p *simulatedPartition, commits, isKilled bool) bool
 			p.pending = append(p.pending, string(batch.Payload(i)))
 		}
 
-		n.note("%s reads %.24q", p.ID, p.pending)
+		n.note("%s reads %d lines, and holds %d, up to %.32q", p.ID, batch.Len(), len(p.pending), p.pending[max(len(p.pending)-3, 0):])
 		p.end = batch.End
 		commits = commits || batch.Read == 0
 		batch.Release()

@@ -1,0 +1,294 @@
+package exports
+
+import (
+	"bytes"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Rule names a way in which a reader may take a new file for an old one, and skip its first rows without a word.
+type Rule string
+
+const (
+	// SameHead is a file under the old name, with the old inode and the same first 4 KiB.
+	SameHead Rule = "same name, inode and first 4 KiB"
+	// SameText is a file with a rotated name and all text that was loaded from a file that has gone.
+	SameText Rule = "a rotated name with the whole text"
+	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
+	NoChecksum Rule = "a rotated name with the first 4 KiB, after an older release"
+)
+
+// Judge compares what one reader has loaded with what was written. It knows nothing of positions.
+// Each file owes each of its rows once, also if another file has the same row.
+type Judge struct {
+	// IsOldRelease says that the rows come from a release whose positions have no checksums.
+	IsOldRelease bool
+
+	folder    *Folder
+	arrived   map[string]int // by payload
+	accounts  map[string]*account
+	admitted  map[*file]admission
+	hasGap    map[*file]bool
+	continued map[string]bool // the families in which a file may have continued another, and which now look like a log
+	problems  []string
+}
+
+// account is what has happened under one name.
+type account struct {
+	fileName
+	hasCause     bool // for a gap or a warning
+	reports      int  // gaps and warnings
+	arrived      map[string]int
+	last         string // the payload that arrived last
+	isOldRelease bool   // it has loaded that row
+}
+
+// admission lets a reader skip the rows of a file that end at or before an offset.
+type admission struct {
+	rule Rule
+	end  int
+}
+
+// NewJudge returns the judge of one more reader. Call it before the first step.
+func (f *Folder) NewJudge() *Judge {
+	j := &Judge{folder: f, arrived: map[string]int{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
+		hasGap: map[*file]bool{}, continued: map[string]bool{}}
+	for _, name := range f.names {
+		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}}
+	}
+
+	f.judges = append(f.judges, j)
+	return j
+}
+
+func (j *Judge) account(name string) *account {
+	if j.accounts[name] == nil {
+		j.folder.t.Fatalf("%s is read, but was never written", name)
+	}
+
+	return j.accounts[name]
+}
+
+// Load notes a row that was committed for a name. Zero bytes before a row don't count.
+func (j *Judge) Load(name, payload string) {
+	payload = strings.TrimLeft(payload, "\x00")
+	account := j.account(name)
+	j.arrived[payload]++
+	account.arrived[payload]++
+	account.last, account.isOldRelease = payload, j.IsOldRelease
+	j.applyRulesTo(account)
+}
+
+// Gap notes a gap, which excuses the loss of the file that has the name now.
+func (j *Judge) Gap(name, text string) {
+	j.report("gap", name, text)
+	for _, file := range j.folder.files {
+		if !file.isGone && j.mayRead(j.account(name), file.fileName) {
+			j.hasGap[file] = true
+		}
+	}
+}
+
+// Warning notes a warning, which excuses that the rows of a name arrive once more.
+func (j *Judge) Warning(name, text string) { j.report("warning", name, text) }
+
+func (j *Judge) report(kind, name, text string) {
+	reporter := j.account(name)
+	reporter.reports++
+	for _, other := range j.accounts {
+		if other.hasCause && j.mayRead(reporter, other.fileName) {
+			return
+		}
+	}
+
+	j.problems = append(j.problems, j.describe(kind+" without a cause", reporter.fileName, text))
+}
+
+// mayRead reports whether the reader of an account may have got to the file of a name.
+func (j *Judge) mayRead(reader *account, name fileName) bool {
+	return name == reader.fileName || name.family == reader.family && name.isNumbered && j.continued[name.family]
+}
+
+func (j *Judge) applyRules() {
+	for _, account := range j.accounts {
+		j.applyRulesTo(account)
+	}
+}
+
+// applyRulesTo looks for files that a reader may take for the one whose row it has loaded last, if that has gone.
+func (j *Judge) applyRulesTo(account *account) {
+	for i, old := range j.folder.files {
+		if !old.isGone || account.arrived[account.last] == 0 || !j.mayRead(account, old.fileName) {
+			continue
+		}
+
+		end, hasRow := old.ends[account.last]
+		if !hasRow {
+			continue
+		}
+
+		head := min(end, headBytes)
+		for k, next := range j.folder.files {
+			switch {
+			case k == i || next.family != old.family:
+			case next.name == old.name:
+				if k > i && next.inode == old.inode && bytes.HasPrefix(next.stored, old.stored[:min(head, len(old.stored))]) {
+					j.admit(next, SameHead, end)
+				}
+			case !next.isNumbered || next.isGone:
+			case account.last != "" && bytes.HasPrefix(next.text, old.text[:end]):
+				j.admit(next, SameText, end)
+			case account.isOldRelease && bytes.HasPrefix(next.text, old.text[:head]):
+				j.admit(next, NoChecksum, end)
+			}
+		}
+	}
+}
+
+func (j *Judge) admit(file *file, rule Rule, end int) {
+	if end > j.admitted[file].end {
+		j.admitted[file] = admission{rule, end}
+	}
+
+	if rule != SameHead {
+		j.continued[file.family] = true
+	}
+}
+
+func (j *Judge) isMatched(file *file) bool {
+	isMatched, _ := filepath.Match(filepath.Base(j.folder.Path), file.name)
+	return isMatched
+}
+
+// debt says how often a row may and must arrive.
+type debt struct {
+	files    []*file // that a reader may get it from
+	due      int     // those that a reader has had the time to load
+	admitted int     // of these, those in which a rule lets it skip the row
+	gaps     int     // of the rest, those with a gap
+}
+
+func (j *Judge) debts() map[string]debt {
+	debts := map[string]debt{}
+	for _, file := range j.folder.files {
+		isMatched := j.isMatched(file)
+		if !isMatched && (!file.isNumbered || !j.continued[file.family]) {
+			continue
+		}
+
+		for i, row := range file.rows {
+			d := debts[row.payload]
+			d.files = append(d.files, file)
+			if isMatched && i < file.due {
+				d.due++
+				if file.ends[row.payload] <= j.admitted[file].end {
+					d.admitted++
+				} else if j.hasGap[file] {
+					d.gaps++
+				}
+			}
+
+			debts[row.payload] = d
+		}
+	}
+
+	return debts
+}
+
+// Problems returns what the reader has done wrong so far, with one example of each kind.
+func (j *Judge) Problems() []string {
+	debts, problems := j.debts(), slices.Clone(j.problems[:min(len(j.problems), 1)])
+	problems = append(problems, j.findRow("lost without a gap", debts, func(payload string, d debt) bool {
+		return j.arrived[payload] < d.due-d.admitted-d.gaps
+	})...)
+	problems = append(problems, j.findRow("loaded too often", debts, func(payload string, d debt) bool {
+		return j.arrived[payload] > len(d.files)
+	})...)
+
+	for payload := range j.arrived {
+		if len(debts[payload].files) == 0 {
+			problems = append(problems, fmt.Sprintf("never written to a file of the path: %.40q", payload))
+			break
+		}
+	}
+
+	for _, account := range j.accounts {
+		if payload, isFound := j.findSilentRepeat(account); isFound {
+			return append(problems, j.describe("repeated without a warning", account.fileName, fmt.Sprintf("%.32q", payload)))
+		}
+	}
+
+	return problems
+}
+
+// findSilentRepeat returns a row that one name has delivered more often than its reports explain. A name that
+// returns after a deletion needs no report.
+func (j *Judge) findSilentRepeat(account *account) (payload string, isFound bool) {
+	allowed := 1 + account.reports
+	for _, file := range j.folder.files {
+		isOwn := file.fileName == account.fileName
+		if isOwn && (file.isReturned || j.admitted[file].rule == SameHead) || j.mayRead(account, file.fileName) && j.continued[file.family] {
+			allowed++
+		}
+	}
+
+	for payload, count := range account.arrived {
+		if count > allowed {
+			return payload, true
+		}
+	}
+
+	return "", false
+}
+
+// Missing returns an example of the rows that another reader has loaded more often, unless a rule admits that.
+func (j *Judge) Missing(other *Judge) []string {
+	return j.findRow("loaded only by the other", j.debts(), func(payload string, d debt) bool {
+		return j.arrived[payload] < min(other.arrived[payload], d.due-d.admitted)
+	})
+}
+
+// Doubled returns an example of the rows that have arrived more often than they were written, and than another reader has loaded them.
+func (j *Judge) Doubled(other *Judge) []string {
+	return j.findRow("doubled", j.debts(), func(payload string, d debt) bool {
+		return j.arrived[payload] > max(other.arrived[payload], len(d.files))
+	})
+}
+
+// findRow describes the last wrong row, which is the most likely to be in only one file.
+func (j *Judge) findRow(kind string, debts map[string]debt, isWrong func(payload string, d debt) bool) []string {
+	for _, file := range slices.Backward(j.folder.files) {
+		for i, row := range slices.Backward(file.rows) {
+			if d := debts[row.payload]; slices.Contains(d.files, file) && isWrong(row.payload, d) {
+				return []string{j.describe(kind, file.fileName, fmt.Sprintf("row %d, %.32q, is in %d files and arrived %d times", i, row.payload, len(d.files), j.arrived[row.payload]))}
+			}
+		}
+	}
+
+	return nil
+}
+
+func (j *Judge) describe(kind string, name fileName, detail string) string {
+	if j.continued[name.family] {
+		kind += ", after a file may have continued another"
+	}
+
+	return fmt.Sprintf("%s: %s: %s", kind, name.name, detail)
+}
+
+// CountSkipped adds the files of which the reader has skipped rows by a rule.
+func (j *Judge) CountSkipped(counts map[Rule]int) {
+	debts := j.debts()
+	for file, admitted := range j.admitted {
+		isSkipped := func(r row) bool {
+			d := debts[r.payload]
+			return file.ends[r.payload] <= admitted.end && j.arrived[r.payload] < d.due-d.gaps
+		}
+
+		if j.isMatched(file) && !j.hasGap[file] && slices.ContainsFunc(file.rows[:file.due], isSkipped) {
+			counts[admitted.rule]++
+		}
+	}
+}
