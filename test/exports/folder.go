@@ -9,6 +9,7 @@ import (
 	"compress/gzip"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -69,6 +70,7 @@ type file struct {
 	ends    map[string]int // of the rows in text, by payload
 	stored  []byte         // text, or its compressed form
 	written int            // how much of stored is on disk
+	rest    []row          // the unfinished last line of a file that has gone, which a reader may deliver
 	due     int            // how many rows were complete when the readers last caught up
 }
 
@@ -166,19 +168,35 @@ func (f *Folder) path(file *file) string { return filepath.Join(f.dir, file.name
 
 func (f *file) isPacked() bool { return strings.HasSuffix(f.name, ".gz") }
 
-// newRows returns rows of one length, sorted by their first column.
+// newRows returns rows that no file has had. Most have the same length, so an old offset often fits a new file.
 func (f *Folder) newRows(first, count int) (rows []row) {
 	for i := first; i < first+count; i++ {
 		f.lots++
-		payload := fmt.Sprintf(`{"lot":"L%05d","sku":"S%05d",%q:%q}`, f.lots, i, f.column, f.padding)
+		layout, padding := `{"lot":"L%05d","sku":"S%05d","note":"%s"}`+"\n", f.padding
 		if f.Format == "csv" {
-			rows = append(rows, row{fmt.Sprintf("L%05d,S%05d,%s\n", f.lots, i, f.padding), payload})
-		} else {
-			rows = append(rows, row{payload + "\n", payload})
+			layout = "L%05d,S%05d,%s\n"
 		}
+
+		if i == first && f.random.IntN(4) == 0 {
+			padding = padding[f.random.IntN(20):]
+		}
+
+		line := fmt.Sprintf(layout, f.lots, i, padding)
+		rows = append(rows, row{line, f.payloadOf(line)})
 	}
 
 	return rows
+}
+
+// payloadOf returns what a reader makes of a line, or of a piece of one, without leading zero bytes.
+func (f *Folder) payloadOf(line string) string {
+	line = strings.Trim(line, "\x00\n")
+	if f.Format != "csv" {
+		return line
+	}
+
+	fields := strings.Split(line+",,", ",")
+	return `{"lot":"` + fields[0] + `","sku":"` + fields[1] + `","` + f.column + `":"` + fields[2] + `"}`
 }
 
 // drawRows returns the rows of an export, which often repeats an earlier one.
@@ -316,6 +334,17 @@ func (f *Folder) retire(old *file, isCause bool) {
 
 	if old.isGone = true; isCause {
 		f.noteCause(old.fileName)
+	}
+
+	text := old.stored[:old.written]
+	if unpacker, err := gzip.NewReader(bytes.NewReader(text)); err == nil && old.written < len(old.stored) {
+		text, _ = io.ReadAll(unpacker) // it is cut off
+	} else if old.isPacked() {
+		return
+	}
+
+	if line := string(text[bytes.LastIndexByte(text, '\n')+1:]); line != "" && old.ends[f.payloadOf(line)] == 0 {
+		old.rest, old.ends[f.payloadOf(line)] = []row{{line, f.payloadOf(line)}}, len(text)
 	}
 }
 

@@ -30,6 +30,7 @@ type Judge struct {
 	arrived   map[string]int // by payload
 	accounts  map[string]*account
 	admitted  map[*file]admission
+	cutRows   map[*file][]row // what follows an admitted offset in the middle of a row
 	hasGap    map[*file]bool
 	continued map[string]bool // the families in which a file may have continued another, and which now look like a log
 	problems  []string
@@ -45,16 +46,18 @@ type account struct {
 	isOldRelease bool   // it has loaded that row
 }
 
-// admission lets a reader skip the rows of a file that end at or before an offset.
+// admission lets a reader skip the rows of a file that begin before an offset.
 type admission struct {
 	rule Rule
 	end  int
 }
 
+func (a admission) covers(file *file, r row) bool { return file.ends[r.payload]-len(r.line) < a.end }
+
 // NewJudge returns the judge of one more reader. Call it before the first step.
 func (f *Folder) NewJudge() *Judge {
 	j := &Judge{folder: f, arrived: map[string]int{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
-		hasGap: map[*file]bool{}, continued: map[string]bool{}}
+		cutRows: map[*file][]row{}, hasGap: map[*file]bool{}, continued: map[string]bool{}}
 	for _, name := range f.names {
 		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}}
 	}
@@ -154,6 +157,12 @@ func (j *Judge) admit(file *file, rule Rule, end int) {
 
 	if rule != SameHead {
 		j.continued[file.family] = true
+	} else if end < len(file.text) && file.text[end-1] != '\n' {
+		// An open reader doesn't check again that a row begins at its offset.
+		line, _, _ := bytes.Cut(file.text[end:], []byte("\n"))
+		if cut := (row{payload: j.folder.payloadOf(string(line))}); !slices.Contains(j.cutRows[file], cut) {
+			j.cutRows[file] = append(j.cutRows[file], cut)
+		}
 	}
 }
 
@@ -178,12 +187,12 @@ func (j *Judge) debts() map[string]debt {
 			continue
 		}
 
-		for i, row := range file.rows {
+		for i, row := range slices.Concat(file.rows, file.rest, j.cutRows[file]) {
 			d := debts[row.payload]
 			d.files = append(d.files, file)
 			if isMatched && i < file.due {
 				d.due++
-				if file.ends[row.payload] <= j.admitted[file].end {
+				if j.admitted[file].covers(file, row) {
 					d.admitted++
 				} else if j.hasGap[file] {
 					d.gaps++
@@ -284,11 +293,15 @@ func (j *Judge) CountSkipped(counts map[Rule]int) {
 	for file, admitted := range j.admitted {
 		isSkipped := func(r row) bool {
 			d := debts[r.payload]
-			return file.ends[r.payload] <= admitted.end && j.arrived[r.payload] < d.due-d.gaps
+			return admitted.covers(file, r) && j.arrived[r.payload] < d.due-d.gaps
 		}
 
 		if j.isMatched(file) && !j.hasGap[file] && slices.ContainsFunc(file.rows[:file.due], isSkipped) {
 			counts[admitted.rule]++
+		}
+
+		if slices.ContainsFunc(j.cutRows[file], func(cut row) bool { return j.arrived[cut.payload] > 0 }) {
+			counts[SameHead+", and the end of a row arrived alone"]++
 		}
 	}
 }
