@@ -53,7 +53,8 @@ func (c *Checksum) UnmarshalText(text []byte) error {
 }
 
 // add continues the checksum with the next piece of a text, at most up to end. It reports whether more text may follow.
-func (c *Checksum) add(ctx context.Context, text content.Reader, end int64) (hasMore bool, _ error) {
+// inspect may be nil.
+func (c *Checksum) add(ctx context.Context, text content.Reader, end int64, inspect func(piece []byte)) (hasMore bool, _ error) {
 	buffer := sumBuffers.Get().(*[64 << 10]byte)
 	defer sumBuffers.Put(buffer)
 
@@ -64,15 +65,20 @@ func (c *Checksum) add(ctx context.Context, text content.Reader, end int64) (has
 		c.Zeros += int64(n - len(piece))
 	}
 
+	if inspect != nil {
+		inspect(piece)
+	}
+
 	c.End, c.CRC = c.End+int64(n), crc32.Update(c.CRC, castagnoli, piece)
 	return !isEnd && err == nil, err
 }
 
 // Text describes the beginning of the text of a file.
 type Text struct {
-	Sum     Checksum
-	HasMore bool // text follows Sum.End
-	IsTorn  bool // it ends inside compressed or encrypted data
+	Sum       Checksum
+	HasRecord bool // a whole line follows the header
+	HasMore   bool // text follows Sum.End
+	IsTorn    bool // it ends inside compressed or encrypted data
 }
 
 // SumText reads the text of f up to end. A text that can't be decoded ends there.
@@ -88,10 +94,19 @@ func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text
 	}
 
 	defer text.Close()
+	missing, delimiter := s.headerLines()+1, s.Config.ContentFormat().DelimiterBytes()
+	countLines := func(piece []byte) {
+		if missing > 0 {
+			missing -= bytes.Count(piece, delimiter)
+		}
+	}
+
 	for hasMore := true; hasMore && result.Sum.End < end; {
-		hasMore, err = result.Sum.add(ctx, text, end)
+		hasMore, err = result.Sum.add(ctx, text, end, countLines)
 		text.Release(result.Sum.End)
 	}
+
+	result.HasRecord = missing <= 0
 
 	if err == nil {
 		var n int
@@ -110,6 +125,22 @@ func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text
 	}
 
 	return result, nil
+}
+
+func (s *Input) headerLines() (lines int) {
+	if !s.Config.IsCSV() {
+		return 0
+	}
+
+	if s.Config.CSV.Header {
+		lines++
+	}
+
+	if skipped := s.Config.CSV.SkipRows; skipped != nil {
+		lines += *skipped
+	}
+
+	return lines
 }
 
 // SumPositions gives positions a checksum, unless the reader continues at one that has none. Call it before the first Read.
@@ -136,7 +167,7 @@ func (r *Reader) extendSum() error {
 
 	var err error
 	for hasMore && sum.End < r.position.Offset {
-		hasMore, err = sum.add(r.life, r.content, r.position.Offset)
+		hasMore, err = sum.add(r.life, r.content, r.position.Offset, nil)
 	}
 
 	if err != nil {
@@ -170,7 +201,7 @@ func (r *Reader) skipZeros(ctx context.Context) error {
 	for hasMore := true; hasMore; {
 		sum := r.sum
 		var err error
-		if hasMore, err = sum.add(ctx, r.content, sum.End+disk.BlockBytes); err != nil {
+		if hasMore, err = sum.add(ctx, r.content, sum.End+disk.BlockBytes, nil); err != nil {
 			return r.wrapError("read", err)
 		}
 

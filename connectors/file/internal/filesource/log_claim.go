@@ -22,9 +22,13 @@ import (
 // new time from their compression.
 const claimedFiles = 8
 
+const claimedBytes = 1 << 20
+
 // logClaim is what the first claim of a log has seen, beside the identity of its first file. It is zero if an older release made it.
 type logClaim struct {
 	Born int64 `json:"born,omitempty"`
+	// Sum covers up to claimedBytes of the text, if that has a record. It stands in until a position is committed.
+	Sum records.Checksum `json:"sum,omitzero"`
 
 	// An empty file can't be recognized after a rotation. So for one, the claim records which rotated files exist.
 	// Modified is the time of the empty file, Heads has hashes of the newest ones, and Older is the time of the next one.
@@ -104,7 +108,17 @@ func (s *Source) extendIdentity(ctx context.Context, path, recorded string) (str
 		}
 	}
 
-	return at.claim.encode(id), nil
+	return s.claimText(ctx, f, id, at.claim)
+}
+
+// claimText returns the identity of a file that has content.
+func (s *Source) claimText(ctx context.Context, f *os.File, id records.Identity, claim logClaim) (string, error) {
+	text, err := s.SumText(ctx, f, claimedBytes)
+	if text.HasRecord && s.isSame(f, id) {
+		claim.Sum = text.Sum
+	}
+
+	return claim.encode(id), err
 }
 
 // claimLog returns the identity of a log that was never read.
@@ -117,8 +131,12 @@ func (s *Source) claimLog(ctx context.Context, path string) (string, error) {
 	defer f.Close()
 	claim := logClaim{Born: birthTime(f)}
 	id, err := records.ReadIdentity(f, s.Shared, records.HeadBytes)
-	if err != nil || id.HeadLen > 0 {
-		return claim.encode(id), err
+	if err != nil {
+		return "", err
+	}
+
+	if id.HeadLen > 0 {
+		return s.claimText(ctx, f, id, claim)
 	}
 
 	live, rotated, err := s.listLog(path)

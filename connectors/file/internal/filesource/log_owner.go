@@ -3,6 +3,7 @@ package filesource
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"math"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 )
 
@@ -33,8 +35,6 @@ type verdict struct {
 	isOthers bool
 	// isLost means that it can't be told which partition reads the file.
 	isLost bool
-	// wasShifted means that the file may have had another rotated name, and another partition.
-	wasShifted bool
 	// waitsFor is the path of a partition whose next commit decides. With isGuess, it may never do so.
 	waitsFor string
 	isGuess  bool
@@ -76,7 +76,7 @@ func (l *RotatedLog) positionOf(ctx context.Context, path string) (logPosition, 
 }
 
 // mayBegin reports whether this partition reads f. If that isn't decided yet, it sets l.waiting.
-func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bool, error) {
+func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return false, err
@@ -98,7 +98,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 			repeated = verdict.waitsFor
 		}
 
-		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
+		isLost = isLost || verdict.isLost
 	}
 
 	switch {
@@ -160,10 +160,6 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 		return rivals, err
 	}
 
-	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
-		result.wasShifted = true
-	}
-
 	if result.waitsFor == "" && (file.name.isTemporary || !file.name.isPlain && noOriginal == nil) {
 		result.waitsFor, result.isGuess = log, true
 	}
@@ -215,8 +211,13 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	s, since, hasShape := l.source, at.Log.Shapes[file.name.shape], at.Log.hasShape(file.name)
-	if isFinished, err := s.isAmong(ctx, f, at.Log.Finished); isFinished || err != nil {
-		return verdict{isOthers: true}, err
+	for _, finished := range at.Log.Finished {
+		if isMoved, err := s.isMoved(ctx, f, finished); err != nil {
+			return verdict{}, err
+		} else if isMoved {
+			hasRest, err := l.takeRest(ctx, f, file, finished)
+			return verdict{isOthers: !hasRest}, err
+		}
 	}
 
 	// Without proof, the name and the time count only for files of which the log may have no trace.
@@ -257,7 +258,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	case hasShape && index >= 0 && index == view.own:
 		return verdict{isOthers: true}, nil
 	case hasShape && !fits:
-		return verdict{wasShifted: true}, nil
+		return verdict{}, nil
 	case view.own < 0 && fits && isLater && view.live != nil:
 		return wait, nil // the log reads the file, or reports a gap
 	case view.own < 0:
@@ -288,7 +289,7 @@ func (s *Source) judgeBesideLog(ctx context.Context, f *os.File, file *logFile, 
 		return verdict{}, errMoved
 	}
 
-	return verdict{wasShifted: hasShape && file.modified() < at.Log.Shapes[file.name.shape]}, nil
+	return verdict{}, nil
 }
 
 // hasByteAt reports whether a log that begins with zero bytes still has its first line.
@@ -298,15 +299,24 @@ func (s *Source) hasByteAt(f *os.File, offset int64) bool {
 	return first[0] != 0
 }
 
-// isAmong reports whether f is one of some files, which may have been renamed or compressed.
-func (s *Source) isAmong(ctx context.Context, f *os.File, files []fileTrace) (bool, error) {
-	for _, trace := range files {
-		if isMoved, err := s.isMoved(ctx, f, trace); isMoved || err != nil {
-			return isMoved, err
-		}
+// takeRest reports whether f has more text than another partition has finished it with. This one then begins after that text.
+func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, finished fileTrace) (bool, error) {
+	if !finished.Sum.HasText() || file.name.isPlain && file.info.Size() == finished.Sum.End {
+		return false, nil
 	}
 
-	return false, nil
+	match, _, err := l.source.compareText(ctx, f, finished)
+	if match == longerText && (l.rest.file == nil || !os.SameFile(l.rest.file, file.info) || l.rest.after.End < finished.Sum.End) {
+		l.rest = fileRest{file.info, finished.Sum}
+	}
+
+	return match == longerText, err
+}
+
+// fileRest is the text of a file that follows what another partition has read.
+type fileRest struct {
+	file  fs.FileInfo
+	after records.Checksum
 }
 
 // findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
@@ -322,8 +332,7 @@ func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (
 			continue
 		}
 
-		isNamed, err := l.isLaterName(ctx, f, file, path, append(at.Log.Finished, at.trace()))
-		switch {
+		switch isNamed, err := l.isReadAt(ctx, f, file, path, at); {
 		case err != nil:
 			return "", false, err
 		case !isNamed:
@@ -337,21 +346,62 @@ func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (
 	return rival, false, nil
 }
 
-// isLaterName reports whether f is one of the files that the partition at an earlier path has had. Only a rotation
-// changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
-func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile, earlier string, files []fileTrace) (bool, error) {
-	isMoved, err := l.source.isAmong(ctx, f, files)
-	if !isMoved || file.path == earlier+file.name.packing || slices.ContainsFunc(files, func(trace fileTrace) bool { return l.source.isSame(f, trace.ID) }) {
+// isReadAt reports whether the partition at an earlier path has read f, or will.
+func (l *RotatedLog) isReadAt(ctx context.Context, f *os.File, file *logFile, earlier string, at logPosition) (bool, error) {
+	for i, trace := range append(at.Log.Finished, at.trace()) {
+		if isLater, err := l.isLaterName(ctx, f, file, earlier, trace); err != nil {
+			return false, err
+		} else if !isLater {
+			continue
+		}
+
+		// A partition that was at the end of its file may retire when that is compressed.
+		if i == len(at.Log.Finished) && (!at.AtEnd || l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
+			return true, nil
+		}
+
+		hasRest, err := l.takeRest(ctx, f, file, trace)
+		return !hasRest, err
+	}
+
+	return false, nil
+}
+
+// isLaterName reports whether f is a file that was at an earlier path.
+func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile, earlier string, trace fileTrace) (bool, error) {
+	s := l.source
+	if isMoved, err := s.isMoved(ctx, f, trace); !isMoved || s.isSame(f, trace.ID) {
 		return isMoved, err
 	}
 
+	hasSameLabel := file.path == earlier+file.name.packing
+	if original, err := disk.OpenRegular(s.Spec.Access, earlier); err == nil {
+		defer original.Close()
+		if s.isSame(original, trace.ID) && s.hasInodeOf(original, trace) {
+			isCopy, err := s.beginsWith(ctx, original, f)
+			return isCopy && hasSameLabel, err
+		}
+	}
+
+	// Only a rotation changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
 	log := filepath.Join(filepath.Dir(file.path), file.name.log())
-	if _, err := os.Lstat(log); err == nil || log == l.path {
+	if _, err := os.Lstat(log); err == nil || log == l.path || hasSameLabel {
 		return true, nil
 	}
 
 	at, err := l.positionOf(ctx, log)
 	return at.hasFile(), err
+}
+
+// hasFileAt reports whether the file of a trace is at a path.
+func (s *Source) hasFileAt(path string, trace fileTrace) bool {
+	f, err := disk.OpenRegular(s.Spec.Access, path)
+	if err != nil {
+		return false
+	}
+
+	defer f.Close()
+	return s.isSame(f, trace.ID) && s.hasInodeOf(f, trace)
 }
 
 // earlierPaths returns the paths that a rotated file may have had since it was rotated.

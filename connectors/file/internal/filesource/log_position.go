@@ -18,6 +18,8 @@ type logPosition struct {
 
 	id    records.Identity // of the file; zero before the first claim
 	claim logClaim
+	// lacksSum means that an older release has begun the file.
+	lacksSum bool
 }
 
 // logMemory is what a run needs if its file has left the path. Times are the file system's, in
@@ -57,6 +59,7 @@ func parseLogPosition(record checkpoint.Record) (at logPosition, err error) {
 		return at, err
 	}
 
+	at.lacksSum = at.Offset > 0 && at.Sum == records.Checksum{}
 	if at.File == "" {
 		at.Log.Born, at.Log.Modified = at.claim.Born, at.claim.Modified
 	}
@@ -79,7 +82,12 @@ func (p logPosition) hasFile() bool { return p.id != records.Identity{} }
 func (p logPosition) wasEmpty() bool { return p.id.HeadLen == 0 && p.Log.Modified > 0 }
 
 func (p logPosition) trace() fileTrace {
-	return fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, Modified: p.Log.Modified, offset: p.Offset}
+	trace := fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, Modified: p.Log.Modified, TrustsHead: p.lacksSum, offset: p.Offset}
+	if p.Record == 0 && p.Log.Born == p.claim.Born {
+		trace.Sum = p.claim.Sum
+	}
+
+	return trace
 }
 
 func (m *logMemory) addFinished(file fileTrace) {

@@ -18,9 +18,12 @@ import (
 type fileTrace struct {
 	ID   records.Identity `json:"file"`
 	Born int64            `json:"born,omitempty"`
-	// Sum has no text if no record was read, or if an older release began the file. The head then has to do.
+	// Sum has no text if the file had no record, or if an older release began it.
 	Sum      records.Checksum `json:"sum,omitzero"`
 	Modified int64            `json:"modified,omitempty"`
+
+	// TrustsHead lets the first 4 KiB stand in for a Sum without text.
+	TrustsHead bool `json:"trusts_head,omitempty"`
 
 	offset int64
 }
@@ -37,7 +40,7 @@ const (
 
 // compareText reads f as far as the trace reaches. It also returns the checksum of that.
 func (s *Source) compareText(ctx context.Context, f *os.File, trace fileTrace) (textMatch, records.Checksum, error) {
-	if !s.isCopy(f, trace.ID) && !s.isPacked(f, trace.ID) {
+	if !trace.Sum.HasText() && !trace.TrustsHead || !s.isCopy(f, trace.ID) && !s.isPacked(f, trace.ID) {
 		return otherText, records.Checksum{}, nil
 	}
 

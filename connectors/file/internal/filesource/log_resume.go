@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -115,6 +114,7 @@ func (l *RotatedLog) verifyOwn(ctx context.Context, f *os.File) error {
 		return err
 	}
 
+	trace.TrustsHead = true
 	if hasText, err := s.hasText(ctx, f, trace); hasText || err != nil {
 		return err
 	}
@@ -139,12 +139,12 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 		}
 
 		for _, file := range rotated {
-			if file.name.shape != name.shape || l.at.AtEnd && file.modified() <= l.at.Log.Modified {
+			if file.name.shape != name.shape || l.at.AtEnd && file.modified() <= l.at.Log.Modified || l.leavesRestOf(&file) {
 				continue
 			}
 
 			isFound, err := file.check(func(f *os.File) (bool, error) {
-				return l.isLaterName(ctx, f, &file, l.path, []fileTrace{l.at.trace()})
+				return l.isLaterName(ctx, f, &file, l.path, l.at.trace())
 			})
 			if isFound || err != nil {
 				return &file, err
@@ -153,6 +153,11 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 	}
 
 	return nil, nil
+}
+
+// leavesRestOf reports whether the partition of a compressed file reads what follows the position. See isReadAt.
+func (l *RotatedLog) leavesRestOf(file *logFile) bool {
+	return l.at.AtEnd && l.at.Sum.HasText() && !file.name.isPlain && filepath.Ext(l.path) != file.name.packing && l.seesOthers() && l.source.partitionAt(file.path) != ""
 }
 
 // isExcused reports whether the file of the position may be gone without a gap: it was finished, or it was never this partition's.
@@ -183,7 +188,7 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 func (l *RotatedLog) continueIn(ctx context.Context, f *os.File, view *logView) (isOurs bool, err error) {
 	if view == nil || view.own < 0 {
 		if l.isNew {
-			if isOurs, err := l.mayBegin(ctx, f, true); !isOurs {
+			if isOurs, err := l.mayBegin(ctx, f); !isOurs {
 				f.Close()
 				return false, err
 			}
@@ -227,18 +232,16 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 		return l.openSuccessor(ctx, view)
 	}
 
-	// The file wasn't renamed, and a copy of it would be younger.
-	view.others = slices.DeleteFunc(view.others, func(file logFile) bool {
-		isOlder, _ := file.check(func(f *os.File) (bool, error) { return birthTime(f) <= l.at.Log.Modified, nil })
-		return isOlder || view.live == nil || view.live.modified() == l.at.Log.Modified
-	})
-
-	if !l.isNew || view.live == nil {
-		return l.openSuccessor(ctx, view)
+	if view.live == nil {
+		return errMoved
 	}
 
-	if err := l.checkNothingMissed(ctx, view); err != nil {
+	if err := l.checkCopiesOfEmpty(ctx, view); err != nil {
 		return err
+	}
+
+	if view.others = nil; !l.isNew {
+		return l.openSuccessor(ctx, view)
 	}
 
 	f, err := view.live.open()
@@ -246,10 +249,46 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 		return err
 	}
 
-	if isOurs, err := l.mayBegin(ctx, f, true); !isOurs {
+	if isOurs, err := l.mayBegin(ctx, f); !isOurs {
 		f.Close()
 		return err
 	}
 
 	return l.openAt(f, l.at.Position, view, len(view.files))
+}
+
+// checkCopiesOfEmpty looks for new files that nobody reads. The log may have been filled, copied and emptied since it was found
+// empty, and nothing tells such a copy from another file. That is a gap for a followed log, and else a warning.
+func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) error {
+	if view.live.modified() == l.at.Log.Modified {
+		return nil
+	}
+
+	for _, file := range view.others {
+		if l.source.partitionAt(file.path) != "" {
+			continue
+		}
+
+		f, err := view.openUnlessRedundant(ctx, &file)
+		if err != nil {
+			return err
+		} else if f == nil {
+			continue
+		}
+
+		f.Close()
+		doubt := fmt.Errorf("%s may be a rotated copy of %s, which was empty before that file appeared", file.path, l.path)
+		if l.endsAtEnd() {
+			l.warn(doubt.Error() + ": it is not read (to read it, let path match it)")
+			return nil
+		}
+
+		return &connectors.Error{
+			Class: connectors.ClassGap,
+			Err:   fmt.Errorf("%w: %w", connectors.ErrGap, doubt),
+			Hint:  "to read it, let path match it; otherwise reset the position of this partition",
+		}
+	}
+
+	return nil
 }

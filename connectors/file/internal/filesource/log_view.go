@@ -116,16 +116,23 @@ func (v *logView) findFile(ctx context.Context, files []logFile, at logPosition)
 // isCopyOf reports whether the position moves to f, which is not its own file. A log may get lines after it was
 // copied and before it is emptied, so only then may the copy be shorter.
 func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at logPosition, mayBeShort bool) (bool, error) {
-	match, sum, err := file.source.compareText(ctx, f, at.trace())
+	// If nothing was read, nothing is skipped. The head then only has to say which of the log's files is first.
+	trace := at.trace()
+	trace.TrustsHead = trace.TrustsHead || at.Log.hasShape(file.name)
+
+	match, sum, err := file.source.compareText(ctx, f, trace)
 	switch {
 	case match == otherText:
 		return false, err
-	case match == shorterText && at.Sum.HasText():
-		if mayBeShort {
-			file.shortSum = sum
+	case match == shorterText && trace.Sum.HasText():
+		if !mayBeShort {
+			return false, nil
 		}
 
-		return mayBeShort, nil
+		// A new shape needs more than a header. And a copy is made before the lines that it lacks.
+		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
+		file.shortSum = sum
+		return at.Log.hasShape(file.name) || head.HasRecord && file.modified() <= at.Log.Modified, err
 	case v.live != nil || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
 		return true, nil
 	}

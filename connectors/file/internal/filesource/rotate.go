@@ -44,6 +44,7 @@ type RotatedLog struct {
 	stamp     string     // of the path before the last resume
 	waiting   idle.State // while there is no current file
 	guessedAt time.Time  // see hasPatience
+	rest      fileRest   // of the file that is opened next
 
 	mu      sync.Mutex      // guards the fields below: only Read changes them, but Lag and Close use them
 	current *records.Reader // nil while there is no file to read
@@ -300,7 +301,7 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 // openAt makes f the current file, and takes it. If f is from a view, it has the index there.
 func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, index int) error {
 	isOwn := l.source.isSame(f, l.at.id) || !l.at.hasFile()
-	claim := l.claim
+	claim, isNext := l.claim, at.Offset == 0
 	claim.Record.Source, at.File = "", ""
 	if at.Offset > 0 && view != nil && index < len(view.files) {
 		at.Sum = cmp.Or(view.files[index].shortSum, at.Sum)
@@ -309,6 +310,11 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	var next *records.Reader
 	info, err := f.Stat()
 	if err == nil {
+		if isNext && l.rest.file != nil && os.SameFile(info, l.rest.file) {
+			at.Offset, at.Sum = l.rest.after.End, l.rest.after
+		}
+
+		l.rest = fileRest{}
 		next, err = l.source.NewReader(f, l.path, claim, at)
 	}
 
@@ -318,12 +324,12 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	// The reader notices only changes after it was made.
-	if f.Name() == l.path && (view != nil && !l.source.isSame(f, view.live.id) || at.Offset > 0 && !l.source.isSame(f, l.at.id)) {
+	if f.Name() == l.path && (view != nil && !l.source.isSame(f, view.live.id) || !isNext && !l.source.isSame(f, l.at.id)) {
 		return errors.Join(errMoved, next.Close())
 	}
 
 	next.SumPositions(l.at.Log.Truncates)
-	if at.Offset == 0 && l.at.Offset > 0 && l.mayBeAsked() {
+	if isNext && l.at.Offset > 0 && l.mayBeAsked() {
 		l.at.Log.addFinished(l.at.trace())
 	}
 
@@ -335,12 +341,13 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 		l.claim.Log.Info("the log was rotated: continue in another file", "file", f.Name(), "record", at.Record)
 	}
 
+	l.at.lacksSum = l.at.lacksSum && !isNext
 	l.at.Position, l.at.id, l.at.Log.Born = at, next.Identity(), birthTime(f)
 	if l.openedAt = max(min(info.ModTime().UnixNano(), l.latest), 1); l.at.id.HeadLen > 0 {
 		l.at.Log.Modified = l.openedAt
 	}
 
-	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && at.Offset > 0
+	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
 	return l.switchReader(next)
 }
 
