@@ -63,6 +63,7 @@ type file struct {
 	inode      uint64
 	isGone     bool
 	isReturned bool // it came after an earlier file of the name was deleted
+	isInPlace  bool // it has overwritten the earlier file
 	isSettled  bool // it hasn't changed since all readers caught up
 
 	text    []byte
@@ -252,6 +253,7 @@ func (f *Folder) put(name fileName, rows []row, isRenamed bool) *file {
 	next := &file{fileName: name, ends: map[string]int{}}
 	if old := f.fileAt(name.name); old != nil {
 		f.retire(old, true)
+		next.isInPlace = !isRenamed
 	} else if next.isReturned = slices.ContainsFunc(f.files, func(old *file) bool { return old.name == name.name }); next.isReturned {
 		f.noteCause(name)
 	}

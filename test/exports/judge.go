@@ -171,12 +171,25 @@ func (j *Judge) isMatched(file *file) bool {
 	return isMatched
 }
 
+// isInDoubt reports whether a file may be an earlier one of its name after a change: it was overwritten in place, or begins alike.
+func (f *Folder) isInDoubt(next *file) bool {
+	return next.isInPlace || slices.ContainsFunc(f.files[:slices.Index(f.files, next)], func(old *file) bool {
+		seen := old.stored[:min(old.written, headBytes)]
+		if old.due > 0 && !old.isPacked() {
+			seen = seen[:min(len(seen), old.ends[old.rows[old.due-1].payload])]
+		}
+
+		return old.name == next.name && len(seen) > 0 && bytes.HasPrefix(next.stored, seen)
+	})
+}
+
 // debt says how often a row may and must arrive.
 type debt struct {
 	files    []*file // that a reader may get it from
 	due      int     // those that a reader has had the time to load
 	admitted int     // of these, those in which a rule lets it skip the row
 	gaps     int     // of the rest, those with a gap
+	demanded int     // of these, those whose gap the checks under a file's own name demand
 }
 
 func (j *Judge) debts() map[string]debt {
@@ -187,6 +200,7 @@ func (j *Judge) debts() map[string]debt {
 			continue
 		}
 
+		isDemanded := j.folder.isInDoubt(file)
 		for i, row := range slices.Concat(file.rows, file.rest, j.cutRows[file]) {
 			d := debts[row.payload]
 			d.files = append(d.files, file)
@@ -195,7 +209,9 @@ func (j *Judge) debts() map[string]debt {
 				if j.admitted[file].covers(file, row) {
 					d.admitted++
 				} else if j.hasGap[file] {
-					d.gaps++
+					if d.gaps++; isDemanded {
+						d.demanded++
+					}
 				}
 			}
 
@@ -252,10 +268,11 @@ func (j *Judge) findSilentRepeat(account *account) (payload string, isFound bool
 	return "", false
 }
 
-// Missing returns an example of the rows that another reader has loaded more often, unless a rule admits that.
+// Missing returns an example of the rows that another reader has loaded more often, unless a rule admits that,
+// or demands a gap. A release that takes another file for the old one gets past such a gap.
 func (j *Judge) Missing(other *Judge) []string {
 	return j.findRow("loaded only by the other", j.debts(), func(payload string, d debt) bool {
-		return j.arrived[payload] < min(other.arrived[payload], d.due-d.admitted)
+		return j.arrived[payload] < min(other.arrived[payload], d.due-d.admitted-d.demanded)
 	})
 }
 

@@ -27,6 +27,7 @@ const runsPerHistory = 6
 var (
 	releases = []string{"62022a7", "d8d6d1f"}
 	partName = regexp.MustCompile(`^part-file-(.+)-[0-9a-f]{16}-`)
+	gapLine  = regexp.MustCompile(`r local/(\S+) stopped: .*gap in the source.*`)
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -156,12 +157,16 @@ func (r *reader) run(programs string) {
 	cmd.Dir = r.dir
 	out, err := cmd.CombinedOutput()
 
-	// A gap or a missing file ends a run with an error. Only the rows count here.
+	// A gap or a missing file ends a run with an error.
 	if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || !exit.Exited() || strings.Contains(string(out), "panic")) {
 		h.Fatalf("%s: %v: %s", r.name, err, out)
 	}
 
 	h.note("%s runs (an old release: %v): %s", r.name, r.judge.IsOldRelease, strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", " | "))
+	for _, gap := range gapLine.FindAllStringSubmatch(string(out), -1) {
+		r.judge.Gap(gap[1], gap[0])
+	}
+
 	paths, err := filepath.Glob(filepath.Join(r.dir, "out", "part-*"))
 	fleettest.Must(h, err)
 
