@@ -10,11 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tidwall/gjson"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"
 )
@@ -402,7 +405,12 @@ func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err
 
 	switch t, ok := timetext.Parse(value.Str, time.UTC); {
 	case !ok:
-		return 0, true, fmt.Errorf("%s is not a time", m.config.Time)
+		shown := jsontext.AppendString(nil, []byte(value.Str))
+		if value.Type != gjson.String {
+			shown = []byte(value.Raw)
+		}
+
+		return 0, true, fmt.Errorf("%s is not a time: it is %s", m.config.Time, jsonfield.Show(shown, m.stage.site.Spec))
 	case time.Unix(0, t.UnixNano()).Equal(t):
 		return float64(t.UnixNano()) / 1e6, true, nil
 	default: // too far from 1970 for nanoseconds

@@ -90,6 +90,14 @@ func TestLateMessagesAreMarked(t *testing.T) {
 	}
 }
 
+func TestAnAggregateShowsATimeThatItCannotRead(t *testing.T) {
+	for payload, want := range map[string]string{`{"k":1,"t":"Oct 10"}`: `it is "Oct 10"`, `{"k":1,"t":["x"]}`: "it is a list", `{"k":1}`: "it is nothing"} {
+		if _, err := aggregated(t, "on_error: fail, time: t, fields: {n: count}", payload); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", payload, err)
+		}
+	}
+}
+
 func TestWhatCannotBeAggregated(t *testing.T) {
 	bad := []string{`{"k":1,"x":1}`, `{"x":1}`, `[1]`, `{"k":1}`, `{"k":1,"x":"a"}`, `{"k":1,"x":3}`}
 	b, err := aggregated(t, "on_error: drop, fields: {s: sum(x)}", bad...)

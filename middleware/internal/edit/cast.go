@@ -112,7 +112,7 @@ func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
 	}
 
 	hint := ""
-	if to.Type == message.TypeDate || to.Type == message.TypeTimestamp || to.Type == message.TypeInstant {
+	if isMoment(to.Type) {
 		hint = " (parse_date reads more forms)"
 	}
 

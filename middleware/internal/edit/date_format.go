@@ -17,6 +17,7 @@ type dateFormat struct {
 	digits         int // of a second: those of the unit, or 9 if the pattern asks for them
 	items          []dateItem
 	letters        string // of all items
+	decimalMark    string // replaces the point of %.f when a date is read
 }
 
 // dateItem is a directive such as %-d, or other text.
@@ -65,6 +66,8 @@ func compileDateFormat(text, letters string) (f dateFormat, err error) {
 }
 
 func (f *dateFormat) has(letters string) bool { return strings.ContainsAny(f.letters, letters) }
+
+func (f *dateFormat) lacksYear() bool { return f.letters != "" && !f.has("Yy") }
 
 // isAbsolute reports whether the format can tell the offset from UTC.
 func (f *dateFormat) isAbsolute() bool { return f.isISO || f.isEpoch || f.has("zZ") }

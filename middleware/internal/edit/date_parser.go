@@ -1,6 +1,7 @@
 package edit
 
 import (
+	"cmp"
 	"errors"
 	"strconv"
 	"strings"
@@ -19,8 +20,10 @@ func (f *dateFormat) checkReadable() error {
 
 	switch {
 	case f.isISO || f.isEpoch:
-	case count("Yy") != 1 || count("mbBj") != 1 || count("dej") > 1:
-		return errors.New("needs one year, one month and at most one day (%m is the month, and %M the minute)")
+	case count("Yy") > 1 || count("mbBj") != 1 || count("dej") > 1:
+		return errors.New("needs one month, at most one year and at most one day (%m is the month, and %M the minute)")
+	case !f.has("Yydej"):
+		return errors.New("needs a year or a day")
 	case f.has("I") != f.has("p"):
 		return errors.New("needs both %I and %p, or %H for 24 hours")
 	}
@@ -57,15 +60,16 @@ const digits = "0123456789"
 type dateParser struct {
 	rest      string
 	hasFailed bool
-	isPacked  bool // a neighbor is a directive, so a number must have all its digits
+	isPacked  bool   // a neighbor is a directive, so a number must have all its digits
+	mark      string // before a fraction
 
 	year, month, day, yearDay, weekday  int
 	hour, minute, second, nanos, offset int
 }
 
-// parsePattern returns a time in UTC. Without %z, that is the time as it was written.
-func (f *dateFormat) parsePattern(text string) (_ time.Time, ok bool) {
-	p := dateParser{rest: text, month: 1, day: 1, weekday: -1}
+// parsePattern returns a time in UTC. Without %z, that is the time as it was written. r is the record that has the text.
+func (f *dateFormat) parsePattern(text string, r *record) (_ time.Time, ok bool) {
+	p := dateParser{rest: text, mark: cmp.Or(f.decimalMark, "."), month: 1, day: 1, weekday: -1}
 	for i, item := range f.items {
 		p.isPacked = f.isNumberAt(i-1) || f.isNumberAt(i+1)
 		if p.read(item); p.hasFailed {
@@ -73,10 +77,50 @@ func (f *dateFormat) parsePattern(text string) (_ time.Time, ok bool) {
 		}
 	}
 
-	t := time.Date(p.year, time.Month(p.month), max(p.day, p.yearDay), p.hour, p.minute, p.second, p.nanos, time.UTC)
-	exists := t.Year() == p.year && (p.yearDay > 0 || t.Day() == p.day) && (p.weekday < 0 || int(t.Weekday()) == p.weekday)
+	switch {
+	case p.rest != "":
+		return time.Time{}, false
+	case p.year == 0:
+		return p.latestUntil(r.knownAt().Add(maxAhead))
+	}
 
-	return t.Add(-time.Duration(p.offset) * time.Minute), exists && p.rest == ""
+	return p.timeIn(p.year)
+}
+
+// timeIn returns false if the year lacks the day, or has it on another weekday.
+func (p *dateParser) timeIn(year int) (_ time.Time, exists bool) {
+	t := time.Date(year, time.Month(p.month), max(p.day, p.yearDay), p.hour, p.minute, p.second, p.nanos, time.UTC)
+	exists = t.Year() == year && (p.yearDay > 0 || t.Day() == p.day) && (p.weekday < 0 || int(t.Weekday()) == p.weekday)
+
+	return t.Add(-time.Duration(p.offset) * time.Minute), exists
+}
+
+const (
+	// maxAhead is how far a time without a year may be in the future, because of its zone or a wrong clock.
+	maxAhead = 7 * 24 * time.Hour
+	// maxYearsBack reaches the last 29 February, and the last year in which any other day had a given weekday.
+	maxYearsBack = 12
+)
+
+// latestUntil chooses the year of a time that has none. The result is the same for all limits in the
+// 365 days after it, so a repeat needs no stored state.
+func (p *dateParser) latestUntil(limit time.Time) (_ time.Time, exists bool) {
+	for year := limit.Year() + 1; year >= limit.Year()-maxYearsBack; year-- { // an offset can cross New Year
+		if t, exists := p.timeIn(year); exists && !t.After(limit) {
+			return t, true
+		}
+	}
+
+	return time.Time{}, false
+}
+
+// knownAt returns when the record existed: the time of its message, which a repeat has too, or else now.
+func (r *record) knownAt() time.Time {
+	if millis, ok := r.batch.Time(r.index); ok && millis > 0 {
+		return time.UnixMilli(millis).UTC()
+	}
+
+	return time.Now().UTC()
 }
 
 func (f *dateFormat) isNumberAt(i int) bool {
@@ -117,7 +161,7 @@ func (p *dateParser) read(item dateItem) {
 	case 'S':
 		p.second = p.number(2, 0, 59)
 	case 'f':
-		if item.text[1] != '.' || p.skip(".") {
+		if item.text[1] != '.' || p.skip(p.mark) {
 			p.nanos = p.fraction()
 		}
 	case 'z':

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,7 +85,7 @@ func (d *dateReader) read(format *dateFormat, m match) (t time.Time, isLocal, ok
 	if text = bytes.TrimSpace(text); format.isEpoch {
 		t, ok = format.parseEpoch(view(text))
 	} else {
-		t, ok = format.parsePattern(view(text))
+		t, ok = format.parsePattern(view(text), m.record)
 	}
 
 	return t, !format.isAbsolute(), ok
@@ -103,10 +104,13 @@ func (*parseDateConfig) Summary() string {
 	return "Reads dates, and writes them in ISO 8601, for example `parse_date: {fields: [at], format: \"%d.%m.%Y %H:%M\", timezone: Europe/Berlin}`. " +
 		"A value that can't be read is a bad record. An empty cell becomes null." + seeGuide + "\n\n" +
 		"The result is a time in UTC. With a pattern without `%z`, and no `timezone`, it is a date or a time without a zone.\n\n" +
+		"A time without a year, such as syslog's `%b %e %T`, gets the latest year in which it exists and is at most 7 days ahead. " +
+		"The reference is the message's time if the input has one, as Kafka does, and otherwise the clock. " +
+		"So a line gets the right year, also after a crash, until it is 358 days old. For older lines, add the year with `set`.\n\n" +
 		"| Format | Meaning |\n|---|---|\n| `iso` | ISO 8601, or a date of a database |\n| `unix`, `unix_ms`, `unix_us`, `unix_ns` | a number since 1970 |\n" +
 		"| `%Y`, `%y` | year; two digits mean 1969 to 2068 |\n| `%m`, `%b`, `%B` | month: 03, Mar, March |\n| `%d`, `%e`, `%j` | day of the month, or of the year |\n" +
 		"| `%a`, `%A` | Mon, Monday |\n| `%H`, or `%I` with `%p` | hour |\n| `%M`, `%S` | minute, second |\n" +
-		"| `%f`, `%3f`, `%6f`, `%9f`, `%.f` | fraction; the last one is optional, with its point |\n| `%z`, `%:z` | offset: +0100, +01:00 |\n| `%F`, `%T` | `%Y-%m-%d`, `%H:%M:%S` |"
+		"| `%f`, `%3f`, `%6f`, `%9f`, `%.f` | fraction; the last one is optional, with its point or comma |\n| `%z`, `%:z` | offset: +0100, +01:00 |\n| `%F`, `%T` | `%Y-%m-%d`, `%H:%M:%S` |"
 }
 
 func (c *parseDateConfig) Validate() error {
@@ -124,6 +128,14 @@ func (c *parseDateConfig) Validate() error {
 		hasLocal = hasLocal || format.isISO || !format.isAbsolute()
 	}
 
+	// These come last, since a format that names the comma may mean something else by it.
+	for _, format := range slices.Clone(c.formats) {
+		if slices.ContainsFunc(format.items, func(item dateItem) bool { return item.letter == 'f' && item.text[1] == '.' }) {
+			format.decimalMark = ","
+			c.formats = append(c.formats, format)
+		}
+	}
+
 	switch {
 	case c.Timezone != "" && !hasLocal:
 		return &route.ConfigError{Field: "timezone", Msg: "has no effect, since this format has no local times", Hint: "to write local times, add format_date"}
@@ -135,6 +147,10 @@ func (c *parseDateConfig) Validate() error {
 	}
 
 	return cmp.Or(c.load(), c.FieldList.Validate())
+}
+
+func (c *parseDateConfig) capabilities() route.MiddlewareCapabilities {
+	return editCapabilities(true, slices.ContainsFunc(c.formats, func(format dateFormat) bool { return format.lacksYear() }))
 }
 
 func (c *parseDateConfig) open(w worker) connectors.Middleware {
@@ -198,7 +214,7 @@ func (c *formatDateConfig) open(w worker) connectors.Middleware {
 		result = func(int) message.Column { return castTypes["int"] }
 	}
 
-	return c.openConversion(w, conversion{appendValue: formatter.appendValue, result: result, change: altered})
+	return c.openConversion(w, conversion{appendValue: formatter.appendValue, result: result, change: altered, readsDates: true})
 }
 
 type dateFormatter struct {

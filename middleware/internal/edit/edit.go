@@ -50,7 +50,7 @@ func typeOf[C any, P interface {
 			Input:        true, Output: true, Yields: true,
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
-			return &stage{name: name, config: config.(P), stops: site.OnError == route.OnErrorStop, path: site.Spec.ChangePathAt(config, nil)}, nil
+			return &stage{name: name, config: config.(P), spec: site.Spec, stops: site.OnError == route.OnErrorStop, path: site.Spec.ChangePathAt(config, nil)}, nil
 		},
 	}
 }
@@ -63,6 +63,7 @@ func editCapabilities(readsFields, varies bool) route.MiddlewareCapabilities {
 type stage struct {
 	name   string
 	config stepConfig
+	spec   *route.Spec
 	path   *route.ChangePath // nil unless an output applies changes by key
 	stops  bool              // the route stops at a bad record, and reads the later ones again
 	warned sync.Map          // by subject

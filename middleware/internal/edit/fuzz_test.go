@@ -110,12 +110,29 @@ func FuzzPatternsAgreeWithPackageTime(f *testing.F) {
 			equal(t, text+" is refused", strings.HasPrefix(got, "bad: "), true)
 		case err == nil && want.Format(layout) == text && want.Year() > 1 && text[len(text)-4:] < "24":
 			equal(t, text, got, `{"a":"`+want.UTC().Format(time.RFC3339Nano)+`"}`)
+			equal(t, text+" with a comma", c.result(batchOf(strings.Replace(string(payload), ".", ",", 1))), got)
 		}
 	})
 }
 
+func FuzzARecentTimeGetsItsYearBack(f *testing.F) {
+	f.Add(uint32(1835438400), uint32(0)) // 29 February 2028
+	f.Add(uint32(1798761599), uint32(8*24*3600))
+	c := open(f, syslogStep)
+
+	f.Fuzz(func(t *testing.T, seconds, delay uint32) {
+		const day = 24 * 3600
+		written := time.Unix(8*day+int64(seconds), 0).UTC()
+		b := batchOf(`{"a":"` + written.Format(time.Stamp) + `"}`)
+		b.SetTime(1000 * (written.Unix() - 7*day + int64(delay%(365*day))))
+
+		c.t = t
+		equal(t, "the time", c.result(b), `{"a":"`+written.Format(time.RFC3339)+`"}`)
+	})
+}
+
 func FuzzSettingsAreRefusedOrWork(f *testing.F) {
-	for _, seed := range []string{`$.items[0]["n"]`, `user\..*`, "%-d%%%b%y%.3f", "$1"} {
+	for _, seed := range []string{`$.items[0]["n"]`, `user\..*`, "%-d%%%b%y%.3f", "%a%j%.f", "$1"} {
 		f.Add(seed)
 	}
 

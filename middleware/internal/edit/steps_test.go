@@ -125,7 +125,7 @@ func TestDates(t *testing.T) {
 			{`format: unix_ns`, `"1700000000123456789"`, `"2023-11-14T22:13:20.123456789Z"`},
 			{`timezone: Asia/Tokyo`, `"2026-01-01 09:00"`, `"2026-01-01T00:00:00Z"`},
 			{`timezone: Asia/Tokyo`, `"2026-01-01T09:00:00Z"`, `"2026-01-01T09:00:00Z"`},
-			{`format: iso`, `"s3cret"`, `bad: is not a date`},
+			{`format: iso`, `"soon"`, `bad: is not a date`},
 		},
 		"format_date": {
 			{berlin, `"2026-07-03T22:30:00Z"`, `"04.07.2026 00:30"`},
@@ -201,6 +201,7 @@ func TestMistakesAreRefused(t *testing.T) {
 		`replace: {fields: a, pattern: (a), with: $2}`: "no group 2", `set_metadata: {mqb.src.part: 1}`: "identifies the message",
 		`parse_date: {fields: a, format: YYYY-MM-DD}`: "is not a format", `parse_date: {fields: a, format: "%Y-%M-%d"}`: "%m is the month",
 		`parse_date: {fields: a, format: unix, timezone: CET}`: "no effect", `format_date: {fields: a, timezone: Local}`: "not a time zone",
+		`parse_date: {fields: a, format: "%b %T"}`: "a year or a day", `parse_date: {fields: a, format: "%F %y"}`: "at most one year",
 		`format_date: {fields: a, format: "%Y%"}`: "not supported", `split: {flatten: true}`: "need a field", `set_key`: "needs either",
 	} {
 		if _, err := decode(steps); err == nil || !strings.Contains(err.Error(), want) {
@@ -261,6 +262,7 @@ const order = `{"id":"9007199254740993","user":{"email":"ann@example.com","ssn":
 var hotSteps = []string{
 	`drop: user.ssn`, `keep: [id, user.email]`, `rename: {id: n, user.ssn: ssn}`, `set: {a: 1, b: "${payload:id}!", c: {expression: price}}`,
 	`cast: {id: int, price: decimal}`, `hash: {fields: user.email, key: k}`, `mask: {fields: user.ssn, keep_last: 4}`,
+	`set: {at: "Feb 29 13:55:36,120"}; parse_date: {fields: at, format: "%b %e %T%.f"}`,
 	`parse_date: {fields: at, format: ["%F", "%d.%m.%Y %R"], timezone: CET}; format_date: {fields: at, format: "%F %T%.3f %z"}`,
 	`set_key: id; set_metadata: {a: "${payload:id}"}; remove_metadata: a*`, `split: {field: items, flatten: true, index: i}`,
 	`flatten: _`,

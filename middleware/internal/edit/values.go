@@ -6,6 +6,7 @@ import (
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
+	"github.com/mqbridge/mqb/route"
 )
 
 // conversion makes a new value of each selected one.
@@ -15,6 +16,8 @@ type conversion struct {
 	result      func(rule int) message.Column
 	change      change
 	hides       bool
+	// readsDates makes an error show the value, as it does if the result is a date.
+	readsDates bool
 	// staysUntyped leaves a field without a column as it is, so that a cell keeps the notation of its file.
 	staysUntyped bool
 }
@@ -26,10 +29,11 @@ type valueEditor struct {
 	walker
 	conversion
 	fields []string
+	spec   *route.Spec
 }
 
 func (c *FieldList) openConversion(w worker, with conversion) connectors.Middleware {
-	e := &valueEditor{conversion: with, fields: c.Fields}
+	e := &valueEditor{conversion: with, fields: c.Fields, spec: w.stage.spec}
 	e.walker = walker{root: selectFields(c.Fields), visitor: e}
 
 	step := newEditor(w, e, c.Fields, c.OnMissing)
@@ -58,6 +62,7 @@ func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, er
 		r.noteHidden(m.value)
 	}
 
+	m.record = r
 	out, err := e.appendValue(dst, m)
 	switch {
 	case err == nil:
@@ -66,7 +71,20 @@ func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, er
 		return append(dst, null...), written, nil
 	}
 
-	return dst, written, jsonfield.Error(e.fields[m.rule], "is "+jsonfield.Describe(m.value)+", which "+err.Error())
+	return dst, written, jsonfield.Error(e.fields[m.rule], "is "+e.describeValue(m)+", which "+err.Error())
+}
+
+// describeValue shows only dates, because nobody can correct a format without seeing one.
+func (e *valueEditor) describeValue(m match) string {
+	if e.readsDates || isMoment(e.result(m.rule).Type) {
+		return jsonfield.Show(m.value, e.spec)
+	}
+
+	return jsonfield.Describe(m.value)
+}
+
+func isMoment(typ message.Type) bool {
+	return typ == message.TypeDate || typ == message.TypeTimestamp || typ == message.TypeInstant
 }
 
 func (e *valueEditor) describe(l *layout) {

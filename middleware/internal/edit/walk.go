@@ -19,6 +19,8 @@ type match struct {
 	isInList bool // at any level
 	// head is where the text before the value begins in the result. It has the comma and the name.
 	head int
+	// record has the value. Only a conversion gets it.
+	record *record
 }
 
 // outcome is what a visitor has done with a value.

@@ -1,17 +1,19 @@
-// Package jsonfield finds the fields of a JSON payload, and says what is wrong with one without
-// showing its value.
+// Package jsonfield finds the fields of a JSON payload, and says what is wrong with one. Errors
+// show no value, except a date that can't be read.
 package jsonfield
 
 import (
 	"bytes"
+	"fmt"
 	"strconv"
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/route"
 )
 
-// fieldError describes an invalid field of a record. It shows the type of the value,
-// never the value (invariant 11).
+// fieldError describes an invalid field of a record. It has a value only if
+// that has passed Show (invariant 11).
 type fieldError struct {
 	field, msg string
 }
@@ -42,6 +44,30 @@ func NotAnObject(src []byte) error {
 	}
 
 	return jsontext.HintAtParse(&fieldError{msg: "is " + Describe(src[jsontext.SkipSpace(src, 0):]) + ", not an object"}, src)
+}
+
+// Show returns the beginning of a JSON string or number, and describes other values. It masks the secrets
+// of the route first, since a part of one wouldn't be recognized later.
+func Show(value []byte, spec *route.Spec) string {
+	isString := len(value) > 0 && value[0] == '"'
+	switch {
+	case isString:
+		value = jsontext.AppendUnescaped(nil, value[1:len(value)-1])
+	case !jsontext.IsNumber(value):
+		return Describe(value)
+	}
+
+	text := spec.MaskText(string(value))
+	shown, more := fmt.Sprintf("%.40s", text), ""
+	if len(shown) < len(text) {
+		more = "…"
+	}
+
+	if isString {
+		shown = strconv.Quote(shown)
+	}
+
+	return shown + more
 }
 
 // Describe describes a JSON value without showing it.

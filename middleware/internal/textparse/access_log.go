@@ -110,7 +110,7 @@ func (a *AccessLog) appendClient(dst, text []byte) (_, rest []byte, err error) {
 
 	at, err := time.ParseInLocation(accessTime, view(text[begin:end]), time.UTC)
 	if err != nil {
-		return dst, nil, a.lacks("a valid time")
+		return dst, nil, a.lacks(fmt.Sprintf("a valid time, and has %q instead", text[begin:end]))
 	}
 
 	address, after, _ := bytes.Cut(text[:begin-len(" [")], space)

@@ -71,7 +71,7 @@ var combinedLines = map[string]string{
 	client + `"GET / HTTP/1.1" 200 1 "-" "cut`:               "bad: is not in the combined log format: it lacks the user_agent",
 	client + `"-" 200 1 "-" "-"` + "\n" + client:             "bad: has several lines",
 	client + `"-" OK 1 "-" "-"`:                              "lacks a number for status",
-	`::1 - - [31/Feb/2026:13:55:36 +0200] "-" 200 1 "-" "-"`: "lacks a valid time",
+	`::1 - - [31/Feb/2026:13:55:36 +0200] "-" 200 1 "-" "-"`: `lacks a valid time, and has "31/Feb/2026:13:55:36 +0200"`,
 	`example.com:80 ` + client + `"-" 200 1 "-" "-"`:         "bad: has more than three fields",
 	`2026/10/10 13:55:36 [error] 7#7: open() failed`:         "lacks a time such as",
 }

@@ -20,7 +20,7 @@ func TestAKillNeverCutsAStackTrace(t *testing.T) {
 
 	// The kill comes while half of the second entry is in the log.
 	r.env = append(r.env, "WAIT=1h")
-	appendToLog(t, log, "2026-10-10 13:55:36.120 INFO started\n2026-10-10 13:55:37 ERROR failed\n\tat a\n")
+	appendToLog(t, log, "2026-10-10 13:55:36,120 INFO started\n2026-10-10 13:55:37 ERROR failed\n\tat a\n")
 	r.killWhen(r.start("--follow"), postgresSays(t, url, messages, "INFO started"))
 
 	appendToLog(t, log, "\tat b\n")
