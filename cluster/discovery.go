@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -220,8 +221,9 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 		}
 
 		next := listInterval
+		_, failure := idle.SplitPartial(err)
 		switch {
-		case err == nil:
+		case failure == nil:
 			passing.Reset()
 			permanent.Reset()
 			if time.Since(began) < initialPeriod {
@@ -240,7 +242,7 @@ func (d *discovery) runLister(ctx context.Context, lister *lister, guard []lease
 			next = passing.NextBackOff()
 		}
 
-		if err != nil && lister.target.spec.HasSecretReferences() {
+		if failure != nil && lister.target.spec.HasSecretReferences() {
 			d.closeSource(lister) // the next one reads the secrets again
 		}
 
@@ -277,6 +279,7 @@ func newBackOff(first, most time.Duration) *backoff.ExponentialBackOff {
 }
 
 // listPartitions asks the source once, and returns the number of partitions. It returns a panic of the connector as an error.
+// After an idle.PartialError, the partitions that the source could list are stored.
 func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []lease.Compare) (count int, err error) {
 	target := lister.target
 	split, timeout := d.registry.DeclaredInput(target.spec).Source.Split, listTimeout
@@ -301,6 +304,7 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 		found, err = d.splitOnce(ctx, target, split, lister.source)
 	}
 
+	partial, err := idle.SplitPartial(err)
 	if err == nil {
 		err = ctx.Err()
 	}
@@ -326,18 +330,51 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
 	stored := d.mirrors.partitions.Snapshot()
 	lister.sleepers.beginRound(lister.source, stored)
+	lister.sleepers.hidden = d.findHidden(target, stored, partial)
+	maps.Copy(listed, lister.sleepers.hidden)
 	if err := d.savePartitions(ctx, lister, stored, listed, guard); err != nil {
 		return len(found), err
 	}
 
-	return len(found), lister.sleepers.review(ctx, listed, guard)
+	if err := lister.sleepers.review(ctx, listed, guard); err != nil || partial == nil {
+		return len(found), err
+	}
+
+	if len(listed) == 0 {
+		err = d.markEmpty(ctx, lister)
+	}
+
+	return len(found), cmp.Or(err, error(partial))
 }
+
+// findHidden returns the stored partitions that a listing couldn't see, by key. They count as listed, so that
+// they are neither dismissed nor retired. partial may be nil.
+func (d *discovery) findHidden(target target, stored lease.Snapshot, partial *idle.PartialError) map[string]connectors.Partition {
+	if partial == nil {
+		return nil
+	}
+
+	hidden := map[string]connectors.Partition{}
+	for kv := range stored.All(d.keys.Partitions(target.name)) {
+		partition, err := lease.Decode[lease.Partition](kv.Value)
+		isOwn := kv.ModRevision >= target.routeRevision && (target.localNode == "" || partition.Node == target.localNode)
+		if err == nil && isOwn && partial.Hides(partition.Attributes) {
+			hidden[kv.Key] = listedPartition(partition)
+		}
+	}
+
+	return hidden
+}
+
+// partialPrefix begins the error of a listing whose other partitions run. A route with an end fails after those are done.
+const partialPrefix = "some input can't be listed: "
 
 // recordResult stores the error for the node's status, and logs it if it is new.
 func (d *discovery) recordResult(lister *lister, err error, next time.Duration) {
 	lister.mu.Lock()
 	was := lister.status
 	now := lease.RouteStatus{}
+	partial, failure := idle.SplitPartial(err)
 	if err != nil {
 		now = lease.RouteStatus{Route: lister.target.name, Error: "list partitions: " + err.Error(), Since: was.Since, NextTry: time.Now().Add(next)}
 		now.Cause = d.registry.Diagnose(cause.At(cause.Input, err))
@@ -346,8 +383,12 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 		}
 	}
 
+	if partial != nil {
+		now.Error, now.Cause = partialPrefix+err.Error(), cause.Cause{Kind: cause.Unread, Side: cause.Input}
+	}
+
 	listing := lister.target.newListing(now, err)
-	if err == nil && lister.sleepers.isBehind {
+	if failure == nil && lister.sleepers.isBehind {
 		listing = lease.Listing{}
 	}
 
@@ -362,9 +403,12 @@ func (d *discovery) recordResult(lister *lister, err error, next time.Duration) 
 		return
 	}
 
-	if err != nil {
+	switch {
+	case partial != nil:
+		d.log.Warn("a part of the input can't be listed, and the rest is read", "route", lister.target.name, "error", err)
+	case err != nil:
 		d.log.Warn("cannot list partitions", "route", lister.target.name, "error", err)
-	} else {
+	default:
 		d.log.Info("partitions listed again", "route", lister.target.name)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -96,6 +97,73 @@ func TestNewGenerationDropsPartitionsThatItsSourceDoesNotKnow(t *testing.T) {
 				t.Errorf("%v is of generation %d", key, partition.Generation)
 			}
 		}
+	})
+}
+
+// listPartly lists some partitions, and hides those with the attribute "hidden".
+func listPartly(partitions ...connectors.Partition) func(string) ([]connectors.Partition, error) {
+	return func(string) ([]connectors.Partition, error) {
+		hides := func(attributes map[string]string) bool { return attributes["hidden"] != "" }
+		return partitions, &idle.PartialError{Err: connectors.Permanent(errors.New("a folder is locked"), ""), Hides: hides}
+	}
+}
+
+// hasPartitions waits for exactly these partitions of a generation. A name ends with + if it is Late.
+func hasPartitions(generation uint64, want ...string) func(view) error {
+	return func(state view) error {
+		var got []string
+		for _, partition := range state.partitions {
+			if partition.Late {
+				partition.ID += "+"
+			}
+
+			if got = append(got, partition.ID); partition.Generation != generation {
+				return fmt.Errorf("%s is of generation %d", partition.ID, partition.Generation)
+			}
+		}
+
+		if slices.Sort(got); !slices.Equal(got, want) {
+			return fmt.Errorf("the partitions are %q", got)
+		}
+
+		return nil
+	}
+}
+
+func TestAPartialListingDismissesOnlyWhatItCouldSee(t *testing.T) {
+	inBubble(t, func(cluster *testCluster) {
+		cluster.inventory.setLister("r", func(string) ([]connectors.Partition, error) {
+			return []connectors.Partition{{ID: "known", Attributes: map[string]string{"hidden": "yes"}}, {ID: "old"}}, nil
+		})
+		cluster.putRoute("r")
+		cluster.startNode("n1")
+		cluster.waitFor(testTimeout, hasPartitions(1, "known", "old"))
+
+		cluster.inventory.setLister("r", listPartly(connectors.Partition{ID: "new"}))
+		cluster.putRoute("r", func(route *lease.Route) { route.Generation = 2 })
+		cluster.waitFor(testTimeout, hasPartitions(2, "known", "new+"))
+
+		cluster.waitQuiet(5 * time.Minute) // the pauses must not grow as after a failure
+		cluster.inventory.setLister("r", listPartly(connectors.Partition{ID: "newer"}))
+		cluster.waitFor(listInterval+time.Second, hasPartitions(2, "known", "new+", "newer+"))
+	})
+}
+
+func TestThePartitionsOfAFolderThatWasUnreadableFromTheStartAreLate(t *testing.T) {
+	inBubble(t, func(cluster *testCluster) {
+		cluster.inventory.setLister("r", listPartly())
+		cluster.putRoute("r")
+		cluster.startNode("n1")
+		cluster.waitFor(testTimeout, func(state view) error {
+			if len(state.statuses["n1"].Routes) == 0 {
+				return errors.New("no error is reported")
+			}
+
+			return nil
+		})
+
+		cluster.inventory.setPartitions("r", "first")
+		cluster.waitFor(testTimeout, hasPartitions(1, "first+"))
 	})
 }
 

@@ -41,6 +41,8 @@ type sleepers struct {
 	partitions table[string, lease.Partition]    // by key
 	// unchecked has the partitions that slept when the lister began. Their checkpoint records may have been restored since.
 	unchecked map[string]bool
+	// hidden has the partitions that this round's listing couldn't see.
+	hidden map[string]connectors.Partition
 	// turns has the time at which each turn began. There may be up to maxTurns.
 	turns    map[string]time.Time
 	maxTurns int
@@ -206,6 +208,9 @@ func (s *sleepers) sortSleepers(route *lease.Route, asleep []string, listed map[
 
 		stamp, err := s.source.Stamp(listedPartition(partition.value))
 		hasChanged := err != nil || stamp != sleep.Stamp
+		if _, isHidden := s.hidden[key]; isHidden && err != nil {
+			hasChanged = false // a run would only repeat the error of the listing
+		}
 
 		switch {
 		case !isListed && sleep.Stamp == idle.Gone && s.maySleep && (!hasChanged || partition.value.Generation < s.target.generation):

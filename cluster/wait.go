@@ -39,7 +39,8 @@ func (e *StoppedError) Error() string {
 
 // Wait returns nil when all partitions of a route are done, on whichever node. Only a route with
 // exit_on_empty gets there, or one with a schedule after a run. Wait returns a *StoppedError if a partition is quarantined, the input
-// cannot be listed or the route is paused, and catalog.ErrNotFound if there is no such route.
+// cannot be listed or the route is paused, and catalog.ErrNotFound if there is no such route. If only a part of the input
+// cannot be listed, the error comes after the rest is done.
 func (n *Node) Wait(ctx context.Context, name string) error {
 	pending := "the coordinator has not answered"
 	for pause := minWaitInterval; ; pause = min(pause*5/4, maxWaitInterval) {
@@ -170,9 +171,9 @@ type routeProgress struct {
 }
 
 func (p routeProgress) findPending(spec *route.Spec, placement placement) (string, error) {
-	isListed, err := p.isListed(placement)
-	if err != nil {
-		return "", err
+	isListed, obstacle := p.isListed(placement)
+	if obstacle != nil && !isListed {
+		return "", obstacle
 	}
 
 	done, troubles := map[string]bool{}, map[string]string{}
@@ -185,7 +186,8 @@ func (p routeProgress) findPending(spec *route.Spec, placement placement) (strin
 			reason := partition.Reason()
 			isCurrent := partition.RouteRevision >= p.revision
 			switch {
-			case isCurrent && partition.State == lease.StateDone:
+			// The known files of an unreadable folder are quarantined, which must not end the wait for the others.
+			case isCurrent && partition.State == lease.StateDone, isCurrent && partition.State == lease.StateQuarantined && obstacle != nil:
 				done[partition.Partition] = true
 			case isCurrent && partition.State == lease.StateQuarantined:
 				return "", &StoppedError{Route: p.name, Partition: partition.Partition, Reason: reason}
@@ -209,11 +211,12 @@ func (p routeProgress) findPending(spec *route.Spec, placement placement) (strin
 		}
 	}
 
-	return "", nil
+	return "", obstacle
 }
 
-// isListed reports whether all partitions are in the coordinator.
-func (p routeProgress) isListed(placement placement) (bool, error) {
+// isListed reports whether all partitions that can be listed are in the coordinator. If it is true, an error
+// names the part of the input that can't be listed.
+func (p routeProgress) isListed(placement placement) (isListed bool, obstacle error) {
 	listed, unable := 0, 0
 	for _, status := range p.statuses {
 		if slices.ContainsFunc(status.Routes, func(r lease.RouteStatus) bool { return r.Route == p.name && strings.HasPrefix(r.Error, readSpecPrefix) }) {
@@ -228,12 +231,18 @@ func (p routeProgress) isListed(placement placement) (bool, error) {
 			continue
 		}
 
-		if reason := status.Listings[i].Error; reason != "" {
+		if reason := status.Listings[i].Error; strings.HasPrefix(reason, partialPrefix) {
+			obstacle = &StoppedError{Route: p.name, Reason: reason}
+		} else if reason != "" {
 			return false, &StoppedError{Route: p.name, Reason: reason}
 		}
 
 		listed++
 	}
 
-	return listed > 0 && (placement != perNode || listed+unable == len(p.statuses)), nil
+	if listed == 0 || placement == perNode && listed+unable != len(p.statuses) {
+		return false, nil
+	}
+
+	return true, obstacle
 }

@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/lease"
@@ -32,6 +34,22 @@ func TestOnlyResultsOfTheCurrentRouteEndAWait(t *testing.T) {
 		pending, err := progress.findPending(&route.Spec{ExitOnEmpty: true}, anywhere)
 		if (pending != "") != c.pending || (err != nil) != c.fails {
 			t.Errorf("%s at revision %d: got %q, %v", c.state, c.revision, pending, err)
+		}
+	}
+}
+
+func TestAPartialListingFailsAWaitAfterTheOtherPartitionsAreDone(t *testing.T) {
+	t.Parallel()
+	for _, state := range []lease.State{lease.StateRunning, lease.StateDone} {
+		status := lease.NodeStatus{
+			Listings:   []lease.Listing{{UID: "u", Error: partialPrefix + "a folder is locked"}},
+			Partitions: []lease.PartitionStatus{{Route: "r", Partition: "hidden", State: lease.StateQuarantined}, {Route: "r", Partition: "p", State: state}},
+		}
+		progress := routeProgress{name: "r", stored: lease.Route{UID: "u"}, partitions: []string{"hidden", "p"}, statuses: map[string]lease.NodeStatus{"n1": status}}
+
+		pending, err := progress.findPending(&route.Spec{ExitOnEmpty: true}, anywhere)
+		if isOver := state == lease.StateDone; (pending == "") != isOver || strings.Contains(fmt.Sprint(err), "locked") != isOver {
+			t.Errorf("while p is %s: got %q, %v", state, pending, err)
 		}
 	}
 }

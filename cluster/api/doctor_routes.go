@@ -63,16 +63,18 @@ func routeChecks(v Leases, routes []string, now time.Time) []Check {
 		byRoute[l.Route] = append(byRoute[l.Route], l)
 	}
 
-	problems := map[string]string{}
+	problems := map[string]Problem{}
 	for _, p := range v.Problems {
-		problems[p.Route] = p.Error
+		problems[p.Route] = p
 	}
 
 	var out []Check
 	for _, name := range routes {
 		var found []Check
-		if why := problems[name]; why != "" {
-			found = append(found, Check{VerdictFail, checkRoute, name, why, "fix the cause: the route continues by itself"})
+		if problem := problems[name]; problem.isPartial {
+			found = append(found, Check{VerdictWarn, checkRoute, name, problem.Error, "make it readable, or choose a pattern that leaves it out; the rest is read meanwhile"})
+		} else if problem.Error != "" {
+			found = append(found, Check{VerdictFail, checkRoute, name, problem.Error, "fix the cause: the route continues by itself"})
 		}
 
 		found = append(found, brokenPartitions(name, byRoute[name], now)...)

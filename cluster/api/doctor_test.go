@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -58,6 +59,16 @@ func TestDoctorFailsWhileAnOutputIsAway(t *testing.T) {
 	status.Error = "" // it only starts
 	if got := verdict(); got != VerdictOK {
 		t.Errorf("got %s for a partition that starts", got)
+	}
+}
+
+func TestDoctorWarnsOfAFolderThatCannotBeRead(t *testing.T) {
+	t.Parallel()
+	s := cluster()
+	s.Statuses["n1"] = lease.NodeStatus{Routes: []lease.RouteStatus{{Route: "orders", Error: "read in/locked: permission denied", Cause: cause.Cause{Kind: cause.Unread}}}}
+	got := routeChecks(s.Leases(ordersAbout), []string{"orders"}, time.Now())
+	if len(got) != 1 || got[0].Verdict != VerdictWarn || !strings.Contains(got[0].Detail, "in/locked") {
+		t.Errorf("got %+v", got)
 	}
 }
 

@@ -151,7 +151,7 @@ func (f *troubleFinder) ofRoute(name string, about About, rows []Lease) (finding
 	}
 
 	// Readers may take a while to notice that their input is gone.
-	return append(findings, problem), isFlowing && problem.Kind != cause.Missing
+	return append(findings, problem), isFlowing && problem.Kind != cause.Missing || problem.Kind == cause.Unread
 }
 
 func failsEachStart(kind cause.Kind) bool {

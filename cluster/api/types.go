@@ -66,6 +66,8 @@ type Problem struct {
 	Error string `json:"error"`
 	// FailingSince is when the node that reports the error first saw it.
 	FailingSince time.Time `json:"failing_since,omitzero"`
+
+	isPartial bool // the rest of the input is read
 }
 
 // Summary has the totals of Leases.

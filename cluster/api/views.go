@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
@@ -125,8 +126,8 @@ func (s *Snapshot) routeErrors() map[string]Problem {
 	out := map[string]Problem{}
 	for _, node := range slices.Sorted(maps.Keys(s.Statuses)) {
 		for _, r := range s.Statuses[node].Routes {
-			if _, exists := s.Routes[r.Route]; exists && out[r.Route].Error == "" {
-				out[r.Route] = Problem{Route: r.Route, Error: node + ": " + r.Error, FailingSince: r.Since}
+			if _, exists := s.Routes[r.Route]; exists && (out[r.Route].Error == "" || out[r.Route].isPartial) {
+				out[r.Route] = Problem{Route: r.Route, Error: node + ": " + r.Error, FailingSince: r.Since, isPartial: r.Cause.Kind == cause.Unread}
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -145,6 +146,11 @@ func (p *previewer) run(ctx context.Context) error {
 	reading, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	partitions, err := p.listPartitions(reading, source)
+	partial, err := idle.SplitPartial(err)
+	if partial != nil {
+		p.note(partial.Error())
+	}
+
 	for _, partition := range partitions {
 		if err != nil || len(p.report.Records) >= p.Limit || p.isFull() {
 			break

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -212,6 +213,12 @@ func (w *writer) openPartitions(ctx context.Context) error {
 
 	w.lastList = time.Now()
 	partitions, err := w.sink.source.Partitions(ctx)
+	partial, err := idle.SplitPartial(err)
+	if partial != nil && !w.warned {
+		w.warned = true
+		w.claim.Log.Warn("reader: a part of the input can't be listed, and the rest is read", "error", partial)
+	}
+
 	if err != nil {
 		if connectors.Classify(err) == connectors.ClassPermanent {
 			return err

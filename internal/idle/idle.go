@@ -5,6 +5,8 @@
 // It keeps only its checkpoint record, so it continues there if it is listed again.
 package idle
 
+import "errors"
+
 // Gone is the stamp of a partition whose data doesn't exist.
 const Gone = "gone"
 
@@ -43,3 +45,24 @@ type EmptyError struct{ error }
 func Empty(err error) error { return &EmptyError{err} }
 
 func (e *EmptyError) Unwrap() error { return e.error }
+
+// PartialError comes with the partitions of a listing that couldn't see a part of its source, such as a folder. A caller
+// that needs all partitions treats it like any error.
+type PartialError struct {
+	Err error
+	// Hides reports whether the listing may have missed the partition with these attributes.
+	Hides func(attributes map[string]string) bool
+}
+
+func (e *PartialError) Error() string { return e.Err.Error() }
+
+func (e *PartialError) Unwrap() error { return e.Err }
+
+// SplitPartial returns an error either as a PartialError, or as a failure of the whole listing.
+func SplitPartial(err error) (partial *PartialError, failure error) {
+	if errors.As(err, &partial) {
+		return &PartialError{err, partial.Hides}, nil // a wrapper may have masked the text
+	}
+
+	return nil, err
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -218,7 +219,7 @@ func warnOfSingleFile(ctx context.Context, c *cli.App, spec *route.Spec, source 
 	}
 
 	partitions, err := source.Partitions(ctx)
-	if err != nil {
+	if _, err := idle.SplitPartial(err); err != nil {
 		return
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,10 +19,14 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -39,22 +44,12 @@ func (l *LocalRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 			continue
 		}
 
-		within := cmp.Or(l.Options.ConnectTimeout, e.Spec.GiveUpAfter)
-		source, err := l.Registry.Source(e.Spec, l.env)
-		if err != nil {
+		if err := l.listInput(ctx, e.Spec); err != nil {
 			return err
 		}
 
-		partitions, err := RetryUnreachable(ctx, l, e.Spec.Name, "input", within, func(ctx context.Context) (ids []string, err error) {
-			listed, err := source.Partitions(ctx)
-			return lists.Map(listed, func(p connectors.Partition) string { return p.ID }), err
-		})
-		_ = source.Close()
-		if err != nil {
-			return endpointError(e.Spec.Name, "input", err)
-		}
-
-		if len(partitions) == 0 && !e.Spec.IsDrainer() { // those of a drainer appear when its intake runs
+		partitions := l.expected[e.Spec.Name]
+		if len(partitions) == 0 && l.unlisted[e.Spec.Name] == nil && !e.Spec.IsDrainer() { // those of a drainer appear when its intake runs
 			problem := "the input has no partitions"
 			if f, ok := e.Spec.Input.Config.(*file.Config); ok {
 				problem = "no file matches " + f.Path + " (check the pattern and the directory)"
@@ -67,7 +62,6 @@ func (l *LocalRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 			return err
 		}
 
-		l.expected[e.Spec.Name] = partitions
 		// A check may create the folder of an output, whose name only the run knows.
 		if schedule := e.Spec.Schedule; schedule != nil && schedule.ReadsAll && e.Spec.Output.SinkCapabilities().Repeat == route.RepeatByName {
 			continue
@@ -77,7 +71,8 @@ func (l *LocalRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 			continue
 		}
 
-		_, err = RetryUnreachable(ctx, l, e.Spec.Name, "output", within, func(ctx context.Context) (struct{}, error) {
+		within := cmp.Or(l.Options.ConnectTimeout, e.Spec.GiveUpAfter)
+		_, err := RetryUnreachable(ctx, l, e.Spec.Name, "output", within, func(ctx context.Context) (struct{}, error) {
 			return struct{}{}, l.Registry.CheckOutputs(ctx, e.Spec, l.env)
 		})
 		if err != nil && isUnreachable(err) {
@@ -86,6 +81,60 @@ func (l *LocalRun) checkEndpoints(ctx context.Context, list []catalog.Explanatio
 	}
 
 	return nil
+}
+
+// listInput notes the partitions that a route must complete, and the part of its input that can't be listed.
+func (l *LocalRun) listInput(ctx context.Context, spec *route.Spec) error {
+	source, err := l.Registry.Source(spec, l.env)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	var partial *idle.PartialError
+	listed, err := RetryUnreachable(ctx, l, spec.Name, "input", cmp.Or(l.Options.ConnectTimeout, spec.GiveUpAfter), func(ctx context.Context) ([]connectors.Partition, error) {
+		listed, err := source.Partitions(ctx)
+		partial, err = idle.SplitPartial(err)
+		return listed, err
+	})
+	if err != nil {
+		return endpointError(spec.Name, "input", err)
+	}
+
+	l.specs[spec.Name], l.expected[spec.Name] = spec, lists.Map(listed, func(p connectors.Partition) string { return p.ID })
+	if delete(l.unlisted, spec.Name); partial != nil {
+		l.unlisted[spec.Name] = partial
+	}
+
+	return nil
+}
+
+// failedListings returns the listings that keep partitions from starting. A folder may have become unreadable since
+// listInput, and its files would then be expected forever. So a new error of that kind repeats listInput.
+func (l *LocalRun) failedListings(ctx context.Context, node *host.Node) []lease.RouteStatus {
+	return slices.DeleteFunc(node.FailedListings(), func(listing lease.RouteStatus) bool {
+		spec, known := l.specs[listing.Route], l.unlisted[listing.Route]
+		if spec == nil || listing.Cause.Kind != cause.Unread {
+			return false
+		}
+
+		return l.follow || known != nil && strings.HasSuffix(listing.Error, known.Error()) || l.listInput(ctx, spec) == nil
+	})
+}
+
+// unlistedError is the result of a run that has read all that it could list, or nil if that was everything.
+func (l *LocalRun) unlistedError(s *Summary) error {
+	var details []string
+	for _, name := range slices.Sorted(maps.Keys(l.unlisted)) {
+		details = append(details, l.routePrefix(name)+l.unlisted[name].Error())
+	}
+
+	if details == nil {
+		return nil
+	}
+
+	s.Errors = append(s.Errors, details...)
+	return &api.Error{Message: "some input was not read: " + strings.Join(details, "; "), Code: api.CodeFailed, Hint: l.Resume}
 }
 
 // routePrefix starts a warning about a route. The user of a copy has never seen the name of its route.

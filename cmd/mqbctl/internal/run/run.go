@@ -164,7 +164,7 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	c.Warn(warnings)
 	l := &LocalRun{
 		App: c, Job: j, Log: log, Level: level, started: started, follow: j.Options.Follow, screen: scr,
-		expected: map[string][]string{},
+		expected: map[string][]string{}, unlisted: map[string]error{}, specs: map[string]*route.Spec{},
 	}
 	node, err := l.openNode(ctx, int64(budget))
 	if err != nil {
@@ -214,6 +214,8 @@ type LocalRun struct {
 	screen  *cli.Screen
 	// expected has the names of the partitions that each route must complete.
 	expected map[string][]string
+	unlisted map[string]error         // by route, if a part of its input can't be listed
+	specs    map[string]*route.Spec   // of the routes in expected
 	linked   map[string]memory.Link   // by route
 	intakes  []string                 // the routes with an outbox
 	rollAges map[string]time.Duration // see progress
@@ -279,7 +281,7 @@ func (l *LocalRun) runNode(ctx context.Context, node *host.Node) (read int64, er
 	}
 
 	if end == allEnded {
-		err = l.endSchedules(hard, sum)
+		err = cmp.Or(l.endSchedules(hard, sum), l.unlistedError(&sum))
 	}
 
 	_ = node.Close() // the positions are durable already
@@ -379,7 +381,7 @@ func (l *LocalRun) watchProgress(ctx context.Context, node *host.Node, tree *act
 		runs := tree.Runs()
 		s = l.summarize(runs)
 		l.addSlept(&s)
-		s.stopUnlisted(l.expected, node.FailedListings())
+		s.stopUnlisted(l.expected, l.failedListings(ctx, node))
 		if !l.follow && l.isComplete(ctx, &s, tree) {
 			return s, allEnded
 		}

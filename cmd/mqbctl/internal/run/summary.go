@@ -217,9 +217,9 @@ func (l *LocalRun) reportResult(s Summary, end endReason) error {
 	switch {
 	case err != nil:
 		return err
-	case len(s.Errors) > 0:
+	case len(s.stopped) > 0:
 		s.stopped = l.BriefLeases(s.stopped)
-		e := &api.Error{Message: fmt.Sprintf("%d of %d partitions stopped", len(s.Errors), s.Partitions), Code: api.CodeFailed, Details: s.stoppedPartitions()}
+		e := &api.Error{Message: fmt.Sprintf("%d of %d partitions stopped", len(s.stopped), s.Partitions), Code: api.CodeFailed, Details: s.stoppedPartitions()}
 		if len(e.Details) == 1 {
 			e.Message, e.Details = e.Details[0], nil
 		}

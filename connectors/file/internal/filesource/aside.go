@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/idle"
 )
 
 // asideSuffix ends the name of an aside directory.
@@ -132,6 +133,7 @@ func (s *Source) isAwaited(err error) bool {
 // listTaken returns the partitions of an input that takes its files away, including names whose file is aside.
 func (s *Source) listTaken(ctx context.Context) ([]connectors.Partition, error) {
 	partitions, listErr := s.listFiles(ctx, false)
+	partial, listErr := idle.SplitPartial(listErr)
 	if listErr != nil && (s.glob != "" || !errors.Is(listErr, fs.ErrNotExist)) {
 		return nil, listErr
 	}
@@ -142,15 +144,15 @@ func (s *Source) listTaken(ctx context.Context) ([]connectors.Partition, error) 
 	}
 
 	for _, name := range names {
-		paths, err := listAside(filepath.Join(s.root, name))
-		if err != nil {
-			return nil, err
-		}
-
+		paths, err := listAside(filepath.Join(s.root, name)) // an error stops only this partition, when it is opened
 		partition := s.NewPartition(name)
-		if len(paths) > 0 && !slices.ContainsFunc(partitions, func(p connectors.Partition) bool { return p.ID == partition.ID }) {
+		if (len(paths) > 0 || err != nil) && !slices.ContainsFunc(partitions, func(p connectors.Partition) bool { return p.ID == partition.ID }) {
 			partitions = append(partitions, partition)
 		}
+	}
+
+	if partial != nil {
+		return partitions, partial
 	}
 
 	if len(partitions) == 0 && !s.isAwaited(listErr) {

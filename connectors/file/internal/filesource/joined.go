@@ -34,13 +34,12 @@ func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	}
 
 	files, err := s.listFiles(ctx, true)
-	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
 	switch isRestore := s.glob != "" && s.Config.ContentFormat().Faithful; {
 	case isRestore && !s.Spec.ExitOnEmpty:
 		return nil, connectors.Permanent(errors.New("file source: with faithful_copy, the files of a pattern are read once and in order, so new ones would be missed"),
 			"set exit_on_empty: true, or follow the folder with object_store and a url such as file:///srv/backup/")
 	case isRestore && len(files) > 0:
-	case len(files) < 2 || !isFile || !output.OnePartition() || !s.Spec.ExitOnEmpty || s.isNested:
+	case len(files) < 2 || !s.joinsFiles():
 		return files, err
 	}
 
@@ -48,6 +47,12 @@ func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	joined.Attributes[attrJoined] = "true"
 
 	return []connectors.Partition{joined}, nil
+}
+
+// joinsFiles reports whether several files become one partition for the sake of the output.
+func (s *Source) joinsFiles() bool {
+	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
+	return isFile && output.OnePartition() && s.Spec.ExitOnEmpty && !s.isNested
 }
 
 // joinedPosition is a position in one of the files. Records are numbered through all of them.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -51,18 +52,20 @@ func TestAListingFailsIfItMayHaveMissedAFile(t *testing.T) {
 	for _, c := range []struct {
 		pattern, folder string
 		err             error
-		want            []string // nil for an error
+		want            []string
+		fails           bool
 	}{
-		{"*/*.csv", "south", syscall.EACCES, nil},
-		{"*/a.csv", "south", syscall.EACCES, nil},
-		{"**/*.csv", "south", syscall.EIO, nil},
-		{"*/*.csv", ".", syscall.ENOENT, nil},
-		{"*/*.csv", "south", syscall.ENOENT, both[:1]},
-		{"n*/*.csv", "south", syscall.EACCES, both[:1]},
-		{"{notes,north}/*.csv", "south", syscall.EACCES, both[:1]},
-		{"**/*.csv", "lost+found", syscall.EACCES, both},
-		{"*/a.csv", "lost+found", syscall.EACCES, both},
-		{"**/*.csv", ".cache", syscall.EACCES, both},
+		{"*/*.csv", "south", syscall.EACCES, both[:1], true},
+		{"*/a.csv", "north", syscall.EACCES, both[1:], true},
+		{"**/*.csv", "north", syscall.EIO, both[1:], true},
+		{"*/*.csv", ".", syscall.ENOENT, nil, true},
+		{"*/*.csv", ".", syscall.EACCES, nil, true},
+		{"*/*.csv", "south", syscall.ENOENT, both[:1], false},
+		{"n*/*.csv", "south", syscall.EACCES, both[:1], false},
+		{"{notes,north}/*.csv", "south", syscall.EACCES, both[:1], false},
+		{"**/*.csv", "lost+found", syscall.EACCES, both, false},
+		{"*/a.csv", "lost+found", syscall.EACCES, both, false},
+		{"**/*.csv", ".cache", syscall.EACCES, both, false},
 	} {
 		source := newSource(t, filepath.Join(dir, c.pattern))
 		source.folder = failingFS{source.folder, c.folder, c.err}
@@ -73,8 +76,19 @@ func TestAListingFailsIfItMayHaveMissedAFile(t *testing.T) {
 		}
 
 		namesFolder := err != nil && strings.Contains(err.Error(), filepath.Join(dir, c.folder))
-		if !slices.Equal(got, c.want) || namesFolder != (c.want == nil) {
+		if !slices.Equal(got, c.want) || namesFolder != c.fails {
 			t.Errorf("%s, %v in %s: listed %q, %v", c.pattern, c.err, c.folder, got, err)
+		}
+
+		partial, _ := idle.SplitPartial(err)
+		if (partial != nil) != (c.fails && c.want != nil) {
+			t.Fatalf("%s, %v in %s: got the partial error %v", c.pattern, c.err, c.folder, partial)
+		}
+
+		for _, name := range append(both, "south/a.txt", "southern/a.csv") {
+			if isMissed := name == c.folder+"/a.csv"; partial != nil && partial.Hides(source.NewPartition(name).Attributes) != isMissed {
+				t.Errorf("%s, %v in %s: want hidden = %v for %s", c.pattern, c.err, c.folder, isMissed, name)
+			}
 		}
 	}
 }

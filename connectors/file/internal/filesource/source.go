@@ -109,14 +109,20 @@ func PartSource(id string) string {
 	return "file-" + base + "-" + disk.HashOf(id)
 }
 
-// FilePath returns the path of a partition's file.
-func (s *Source) FilePath(p connectors.Partition) (string, error) {
-	rel := p.Attributes[attrPath]
-	if escaped, ok := p.Attributes[attrEscaped]; ok {
-		rel, _ = url.PathUnescape(escaped) // the next check refuses ""
+// relativePath returns the path of a partition's file below the root, or "".
+func relativePath(attributes map[string]string) string {
+	rel := attributes[attrPath]
+	if escaped, ok := attributes[attrEscaped]; ok {
+		rel, _ = url.PathUnescape(escaped)
 	}
 
-	if rel = filepath.FromSlash(rel); !filepath.IsLocal(rel) {
+	return rel
+}
+
+// FilePath returns the path of a partition's file.
+func (s *Source) FilePath(p connectors.Partition) (string, error) {
+	rel := filepath.FromSlash(relativePath(p.Attributes))
+	if !filepath.IsLocal(rel) {
 		return "", connectors.Permanent(fmt.Errorf("file source: partition %q has no usable path %q", p.ID, rel), "")
 	}
 
@@ -269,7 +275,7 @@ func (s *Source) Check(ctx context.Context) error {
 		return nil
 	}
 
-	if err != nil {
+	if _, err := idle.SplitPartial(err); err != nil { // see Warnings
 		return err
 	}
 
