@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/route"
 )
 
 func TestDeletedRouteLeavesNothingBehindAndItsNameIsFree(t *testing.T) {
@@ -333,4 +334,26 @@ func TestASourceThatHangsKeepsNeitherAStopNorTheNextElectionWaiting(t *testing.T
 		rest := slices.Collect(maps.Keys(cluster.members))
 		cluster.waitFor(testTimeout, spreadEvenly(6, rest...))
 	})
+}
+
+// unreadableFiles is an idle.Source that can't look at any file.
+type unreadableFiles struct{}
+
+func (unreadableFiles) Stamp(connectors.Partition) (string, error) {
+	return "", errors.New("permission denied")
+}
+
+func TestAHiddenSleeperIsNeitherWokenNorRetired(t *testing.T) {
+	t.Parallel()
+	listed := map[string]connectors.Partition{"hidden": {}, "visible": {}}
+	s := &sleepers{discovery: &discovery{}, source: unreadableFiles{}, maySleep: true, target: target{spec: &route.Spec{}}, hidden: map[string]connectors.Partition{"hidden": {}}}
+	s.partitions.rows = map[string]sleeper{}
+	for key := range listed {
+		s.partitions.rows[key] = sleeper{value: lease.Partition{ID: key, Asleep: &lease.Sleep{Stamp: "1:2:3"}}}
+	}
+
+	found := s.sortSleepers(&lease.Route{}, []string{"hidden", "visible"}, listed)
+	if all := slices.Concat(found.changed, found.outdated, found.gone, found.foreign); len(all) != 1 || all[0].value.ID != "visible" {
+		t.Errorf("got %+v", found)
+	}
 }
