@@ -213,22 +213,3 @@ func (r *Reader) skipZeros(ctx context.Context) error {
 
 	return nil
 }
-
-// checkFirstByte notices that a file which begins with zero bytes was emptied again. Its head can't show that.
-func (r *Reader) checkFirstByte() error {
-	if r.sum.Zeros == 0 || !r.sum.HasText() || !r.isPlainFile() {
-		return nil
-	}
-
-	first := r.head.buffer[:1]
-	n, err := r.file.ReadAt(first, r.sum.Zeros)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return r.wrapError("read", err)
-	}
-
-	if n == 0 || first[0] == 0 {
-		return disk.GapError(fmt.Errorf("%s was %w: its first line has gone; the position is record %d at byte %d", r.file.Name(), ErrRewritten, r.position.Record, r.position.Offset))
-	}
-
-	return nil
-}

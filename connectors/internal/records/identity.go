@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records/content"
 )
 
 // HeadBytes is how much of the beginning of a file belongs to its identity. It is enough to tell a
@@ -24,9 +25,16 @@ type Identity struct {
 	dev, inode string
 	HeadLen    int64
 	HeadHash   string
+	// zeros is where the text begins if the whole head is zero bytes, or 0. All files of a log may have
+	// such a head, if its program doesn't append. Its text follows the head's length, as in 4096+8000.
+	zeros int64
 }
 
 func (id Identity) String() string {
+	if id.zeros > 0 {
+		return fmt.Sprintf("v1:%s:%s:%d+%d:%s", id.dev, id.inode, id.HeadLen, id.zeros, id.HeadHash)
+	}
+
 	return fmt.Sprintf("v1:%s:%s:%d:%s", id.dev, id.inode, id.HeadLen, id.HeadHash)
 }
 
@@ -44,7 +52,7 @@ func (id Identity) HasInodeOf(other Identity) bool {
 	return id.inode == other.inode && (id.dev == other.dev || id.dev == "-" || other.dev == "-")
 }
 
-// ParseIdentity ignores text after the number of the head's length, as all releases do.
+// ParseIdentity ignores other text after the number of the head's length, as all releases do.
 func ParseIdentity(s string) (id Identity, err error) {
 	f := strings.Split(s, ":")
 	if len(f) != 5 || f[0] != "v1" {
@@ -56,11 +64,71 @@ func ParseIdentity(s string) (id Identity, err error) {
 		return id, fmt.Errorf("%w: source identity %q is not that of a file", checkpoint.ErrForeign, s)
 	}
 
+	if _, zeros, hasZeros := strings.Cut(f[3], "+"); hasZeros {
+		if _, err := fmt.Sscanf(zeros, "%d", &id.zeros); err != nil || id.zeros < 0 {
+			return id, fmt.Errorf("%w: source identity %q is not that of a file", checkpoint.ErrForeign, s)
+		}
+	}
+
 	return id, nil
 }
 
 // ReadIdentity reads the identity of an open file. Its head covers at most n bytes.
 func ReadIdentity(f *os.File, shared bool, n int64) (Identity, error) {
+	id, err := ReadHead(f, shared, n)
+	if err == nil && id.HeadHash == zeroHead {
+		id.zeros, err = findText(f)
+	}
+
+	return id, err
+}
+
+var zeroHead = disk.HashOf(make([]byte, HeadBytes))
+
+// findText returns the offset of the first byte that is not zero, or 0 if there is none.
+func findText(f content.File) (offset int64, _ error) {
+	if seeker, ok := f.(io.Seeker); ok {
+		offset, _ = seeker.Seek(0, unix.SEEK_DATA) // it only saves time
+	}
+
+	buffer := sumBuffers.Get().(*[64 << 10]byte)
+	defer sumBuffers.Put(buffer)
+
+	for {
+		n, err := f.ReadAt(buffer[:], offset)
+		switch text := bytes.TrimLeft(buffer[:n], "\x00"); {
+		case len(text) > 0:
+			return offset + int64(n-len(text)), nil
+		case errors.Is(err, io.EOF):
+			return 0, nil
+		case err != nil:
+			return 0, fmt.Errorf("read %s: %w", f.Name(), err)
+		}
+
+		offset += int64(n)
+	}
+}
+
+// checkText returns an error if a file that begins with zero bytes was emptied again.
+func (id Identity) checkText(f content.File) error {
+	if id.zeros == 0 {
+		return nil
+	}
+
+	var first [1]byte
+	if _, err := f.ReadAt(first[:], id.zeros); err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read %s: %w", f.Name(), err)
+	}
+
+	if first[0] == 0 {
+		return disk.GapError(fmt.Errorf("%s was %w: the text that began at byte %d has gone", f.Name(), ErrRewritten, id.zeros))
+	}
+
+	return nil
+}
+
+// ReadHead is ReadIdentity without the search for the end of zero bytes.
+func ReadHead(f *os.File, shared bool, n int64) (Identity, error) {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
 		return Identity{}, fmt.Errorf("stat %s: %w", f.Name(), err)
@@ -92,7 +160,7 @@ var (
 // VerifyIdentity checks that f is the recorded file: it has the same inode and begins with the same
 // bytes. Otherwise it returns ErrGap.
 func VerifyIdentity(f *os.File, recorded Identity, shared bool) error {
-	now, err := ReadIdentity(f, shared, recorded.HeadLen)
+	now, err := ReadHead(f, shared, recorded.HeadLen)
 	if err != nil {
 		return err
 	}
@@ -107,7 +175,7 @@ func VerifyIdentity(f *os.File, recorded Identity, shared bool) error {
 		return disk.GapError(fmt.Errorf("%s was %w: its first %d bytes have changed", f.Name(), ErrRewritten, recorded.HeadLen))
 	}
 
-	return nil
+	return recorded.checkText(f)
 }
 
 // checkHead returns an error if the file was emptied since it was opened, even if it was filled
@@ -134,7 +202,15 @@ func (r *Reader) checkHead() error {
 		r.head.text = r.head.identity.String()
 	}
 
-	return r.checkFirstByte()
+	if id := &r.head.identity; id.zeros == 0 && id.HeadHash == zeroHead {
+		if id.zeros, err = findText(r.file); err != nil {
+			return r.wrapError("read", err)
+		}
+
+		r.head.text = id.String()
+	}
+
+	return r.head.identity.checkText(r.file)
 }
 
 // checkPath returns an error if the path now leads to another file. We have read the old one to its

@@ -17,7 +17,7 @@ func TestLogHistories(t *testing.T) {
 	first, _ := strconv.Atoi(os.Getenv("MQB_LOG_SEED"))
 	count, err := strconv.Atoi(os.Getenv("MQB_LOG_HISTORIES"))
 	deadline := time.Now().Add(time.Hour)
-	seeds := []int{2372, 3111, 3429, 4215, 4577, 4872, 101266} // rare races at the start of a route
+	seeds := []int{2372, 3111, 3429, 4215, 4577, 4872, 101266, 51457, 60015, 60571, 61283, 62205, 62366, 63864, 63972} // rare races at the start of a route
 	if err != nil {
 		seeds, count, deadline = nil, 2*len(schemes), time.Now().Add(5*time.Second)
 	}
@@ -51,6 +51,7 @@ type history struct {
 	pattern     string
 	loggers     []*logger
 	isUnmounted bool
+	mayRepeat   bool // files have equal lines
 	isGentle    bool // nothing is deleted before it was read, so gaps are rare
 
 	arrived  map[string]int
@@ -71,6 +72,7 @@ func newHistory(t *testing.T, seed int) *history {
 		h.pattern = filepath.Join(logs, "containers", "*.log")
 	}
 
+	main.leavesHoles = main.copies && seed/len(schemes)%3 == 1
 	h.note("%+v, %s", main, strings.TrimPrefix(h.pattern, h.dir))
 	h.addLogger("app.log", main)
 	switch choice := h.random.IntN(6); {
@@ -164,7 +166,8 @@ func (h *history) noteGap(p *simulatedPartition) {
 
 func (h *history) noteCommit(p *simulatedPartition) {
 	for _, line := range p.pending {
-		if h.arrived[line]++; h.arrived[line] > 1 {
+		line = strings.TrimLeft(line, "\x00") // a new route can't know that they are a hole
+		if h.arrived[line]++; h.arrived[line] > 1 && !h.mayRepeat {
 			h.Fatalf("%s commits %.24q again", p.ID, line)
 		}
 	}

@@ -174,7 +174,7 @@ func (s *Source) isSame(f *os.File, id records.Identity) bool {
 
 // isCopy reports whether f begins with the same bytes as the file that id names.
 func (s *Source) isCopy(f *os.File, id records.Identity) bool {
-	now, err := records.ReadIdentity(f, s.Shared, id.HeadLen)
+	now, err := records.ReadHead(f, s.Shared, id.HeadLen)
 	return err == nil && id.HeadLen > 0 && now.HeadLen == id.HeadLen && now.HeadHash == id.HeadHash
 }
 

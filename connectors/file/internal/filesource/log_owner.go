@@ -237,7 +237,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
 			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)
 			return verdict{isOthers: !isYounger}, nil
-		case isAtPath && (!fits || at.Sum.Zeros == 0 || s.hasByteAt(live, at.Sum.Zeros)):
+		case isAtPath:
 			return s.judgeBesideLog(ctx, f, file, live, at)
 		}
 	}
@@ -290,13 +290,6 @@ func (s *Source) judgeBesideLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	return verdict{}, nil
-}
-
-// hasByteAt reports whether a log that begins with zero bytes still has its first line.
-func (s *Source) hasByteAt(f *os.File, offset int64) bool {
-	var first [1]byte
-	_, _ = f.ReadAt(first[:], offset) // at the end, it stays zero
-	return first[0] != 0
 }
 
 // takeRest reports whether f has more text than another partition has finished it with. This one then begins after that text.

@@ -168,7 +168,7 @@ func (s *Source) sumText(ctx context.Context, f *os.File, end int64) (records.Te
 	}
 
 	key := textKey{born: birthTime(f), size: info.Size(), modified: info.ModTime().UnixNano(), end: end}
-	if key.id, err = records.ReadIdentity(f, s.Shared, records.HeadBytes); err != nil {
+	if key.id, err = records.ReadHead(f, s.Shared, records.HeadBytes); err != nil {
 		return records.Text{}, err
 	}
 

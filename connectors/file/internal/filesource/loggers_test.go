@@ -16,13 +16,14 @@ type scheme struct {
 	name string
 	// label returns what is added to the name of the file with a number, which counts from 0. If it is nil,
 	// files have an index that is shifted.
-	label      func(n int) string
-	indexMark  string // comes before the index
-	countsUp   bool   // the newest file has the highest index
-	isInfix    bool   // the label comes before the extension
-	copies     bool   // the file is copied and emptied
-	writesLate bool   // the program writes to the renamed file for a while
-	packing    packing
+	label       func(n int) string
+	indexMark   string // comes before the index
+	countsUp    bool   // the newest file has the highest index
+	isInfix     bool   // the label comes before the extension
+	copies      bool   // the file is copied and emptied
+	leavesHoles bool   // the program doesn't append, so it continues at its offset in the emptied file
+	writesLate  bool   // the program writes to the renamed file for a while
+	packing     packing
 }
 
 // packing says when and how a logger compresses.
@@ -107,8 +108,13 @@ func (l *logger) beginFile() {
 
 func (l *logger) open() {
 	l.closeFile()
+	mode := os.O_CREATE | os.O_APPEND | os.O_WRONLY
+	if l.leavesHoles {
+		mode &^= os.O_APPEND
+	}
+
 	var err error
-	l.out, err = os.OpenFile(l.live, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	l.out, err = os.OpenFile(l.live, mode, 0o644)
 	must(l, err)
 }
 

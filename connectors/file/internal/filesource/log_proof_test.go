@@ -1,0 +1,280 @@
+package filesource
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/connectors/internal/records"
+)
+
+// snapshot returns lines that differ from those of other snapshots only from a line on.
+func snapshot(lines, changedFrom int) string {
+	var text strings.Builder
+	for i := range lines {
+		fmt.Fprintf(&text, "%d,%v,%s\n", i, i >= changedFrom, strings.Repeat("x", 1000))
+	}
+
+	return text.String()
+}
+
+func (f scriptedFolder) read(name string) string {
+	text, err := os.ReadFile(filepath.Join(f.dir, name))
+	must(f, err)
+	return string(text)
+}
+
+func (f scriptedFolder) empty(name string) {
+	must(f, os.Truncate(filepath.Join(f.dir, name), 0))
+	f.awaitTick()
+}
+
+func (f scriptedFolder) warnings() (all []string) {
+	for _, p := range f.partitions {
+		all = append(all, p.warnings...)
+	}
+
+	return all
+}
+
+func newExportFolder(t *testing.T, pattern string) scriptedFolder {
+	f := newScriptedFolder(t, pattern)
+	f.mayRepeat, f.source.patience = true, 0
+	return f
+}
+
+func TestAFileWithoutProofIsReadOnItsOwn(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		first, second, text string
+		want                int64
+	}{
+		"other values after the head": {"stock.csv", "stock-2027-01-05.csv", snapshot(20, 10), 20},
+		"fewer rows":                  {"stock.csv", "stock-2027-01-05.csv", snapshot(10, 99), 10},
+		"more rows":                   {"stock.csv", "stock-2027-01-05.csv", snapshot(30, 99), 30},
+		"the same rows":               {"stock.csv", "stock-1.csv", snapshot(20, 99), 20},
+		"compressed":                  {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(20, 10)))), 20},
+		"compressed, with more rows":  {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(30, 99)))), 30},
+		"the next part":               {"part-1.csv", "part-2.csv", snapshot(20, 10), 20},
+		"the next part, compressed":   {"part-1.csv", "part-2.csv.gz", string(compress([]byte(snapshot(30, 99)))), 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newExportFolder(t, "*.csv*")
+			f.add(c.first, snapshot(20, 99))
+			f.expect(map[string]int64{c.first: 20})
+			f.remove(c.first) // the next file usually gets its inode
+			f.add(c.second, c.text)
+			f.expect(map[string]int64{c.first: 20, c.second: c.want})
+		})
+	}
+}
+
+func TestAnExportWithTheShapeOfRotatedFilesIsRead(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(20, 99))
+	f.expect(map[string]int64{"stock.csv": 20})
+	f.add("stock-2027-01-04.csv", f.read("stock.csv"))
+	f.empty("stock.csv")
+	f.add("stock.csv", "new\n")
+	f.expect(map[string]int64{"stock.csv": 21})
+
+	f.add("stock-2027-01-05.csv", snapshot(20, 10))
+	f.expect(map[string]int64{"stock.csv": 21, "stock-2027-01-05.csv": 20})
+}
+
+func TestLinesThatReachAFinishedRotatedFileArrive(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "*.log")
+	f.add("app.log", "a\n")
+	f.expect(map[string]int64{"app.log": 1})
+	f.rename("app.log", "app-1.log")
+	f.add("app.log", "b\n")
+	f.expect(map[string]int64{"app.log": 2})
+
+	f.add("app-1.log", "late\n")
+	f.expect(map[string]int64{"app.log": 2, "app-1.log": 1})
+	f.rename("app-1.log", "app-2.log")
+	f.expect(map[string]int64{"app.log": 2, "app-1.log": 1})
+}
+
+func TestACompressedFileWithTheHeadOfTheLogIsNotItsCopy(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "app.log")
+	f.add("app.log", snapshot(10, 5))
+	f.expect(map[string]int64{"app.log": 10})
+	f.rename("app.log", "app.log.2")
+	f.add("app.log.1.gz", string(compress([]byte(snapshot(10, 6)))))
+	f.add("app.log", snapshot(10, 7))
+	f.expect(map[string]int64{"app.log": 30})
+}
+
+func TestANewFileWithTheInodeAndTheHeadIsAGap(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(20, 99))
+	f.expect(map[string]int64{"stock.csv": 20})
+	f.remove("stock.csv")
+	f.add("stock.csv", snapshot(10, 99)+strings.Replace(snapshot(20, 99)[len(snapshot(10, 99)):], "x", "y", 1))
+
+	file, err := os.Open(filepath.Join(f.dir, "stock.csv"))
+	must(t, err)
+	defer file.Close()
+
+	want := int64(-1)
+	if id, _ := parseLogPosition(f.partitions["stock.csv"].record); birthTime(file) == 0 && f.source.isSame(file, id.id) {
+		want = 20 // nothing tells the files apart
+	}
+
+	f.expect(map[string]int64{"stock.csv": want})
+}
+
+func TestACopyThatEndsBeforeThePositionIsFinished(t *testing.T) {
+	t.Parallel()
+	for _, copied := range []string{"app.log.1", "app.1.log"} {
+		f := newScriptedFolder(t, "*.log")
+		f.source.patience = 0
+		f.add("app.log", snapshot(10, 99))
+		f.expect(map[string]int64{"app.log": 10})
+
+		f.add(copied, f.read("app.log"))
+		f.add("app.log", "after the copy\n")
+		f.step(f.partitions["app.log"], true, false)
+		f.step(f.partitions["app.log"], true, false)
+		f.empty("app.log")
+		f.add("app.log", "new\n")
+		f.expect(map[string]int64{"app.log": 12})
+	}
+}
+
+func TestAReplacedFileGetsAWarningOrAGap(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		away       func(f scriptedFolder)
+		isRotation bool
+	}{
+		"edited":           {func(scriptedFolder) {}, false},
+		"with a backup":    {func(f scriptedFolder) { f.rename("a.csv", "a.csv.bak") }, false},
+		"rotated":          {func(f scriptedFolder) { f.rename("a.csv", "a.csv.1") }, true},
+		"moved elsewhere":  {func(f scriptedFolder) { f.rename("a.csv", "logs/a.csv") }, true},
+		"rotated as a zip": {func(f scriptedFolder) { f.add("a.csv.1.zip", "?") }, true},
+	} {
+		for _, onReplace := range []string{"", "fail"} {
+			t.Run(name+" "+onReplace, func(t *testing.T) {
+				t.Parallel()
+				f := newExportFolder(t, "*.csv")
+				f.source.Config.OnReplace = onReplace
+				f.add("a.csv", "1\n2\n")
+				f.list()
+				for f.step(f.partitions["a.csv"], false, false) { // it stays open
+				}
+
+				f.add("new", "one\n2\n")
+				c.away(f)
+				f.rename("new", "a.csv")
+
+				want, warnings := int64(4), 0
+				if !c.isRotation && onReplace == "fail" {
+					want = -1
+				} else if !c.isRotation {
+					warnings = 1
+				}
+
+				f.expect(map[string]int64{"a.csv": want})
+				if got := f.warnings(); len(got) != warnings || warnings > 0 && !strings.Contains(got[0], "was replaced") {
+					t.Errorf("warnings: %q", got)
+				}
+			})
+		}
+	}
+}
+
+func TestANewRouteOnAnEmptyLogReadsWhatIsRotatedLater(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "*.log")
+	f.add("app.log.1", "from before\n")
+	f.add("app.log", "")
+	f.list()
+	f.step(f.partitions["app.log"], false, false) // only the claim
+	f.killAll()
+
+	f.add("app.log.2.gz", string(compress([]byte("from before\n"))))
+	f.remove("app.log.1")
+	f.add("app.log.1", "a\n") // a copy
+	f.add("app.log", "b\n")
+	f.expect(map[string]int64{"app.log": 2})
+	if f.arrived["a"] != 1 {
+		t.Error(f.arrived)
+	}
+}
+
+func TestZeroBytesAfterATruncationAreSkipped(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		delimiter, encoding, lineEnd string
+		keepsZeros                   bool
+	}{
+		"lines":            {lineEnd: "\n"},
+		"windows-1252":     {encoding: "windows-1252", lineEnd: "\n"},
+		"a zero delimiter": {delimiter: "0x00", lineEnd: "\x00", keepsZeros: true},
+		"UTF-16":           {encoding: "utf-16le", lineEnd: "\x00\n\x00", keepsZeros: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newExportFolder(t, "app.log")
+			f.source.Config.Delimiter, f.source.Config.Encoding = c.delimiter, c.encoding
+			f.add("app.log", "a"+c.lineEnd)
+			f.expect(map[string]int64{"app.log": 1})
+			f.add("app.log.1", f.read("app.log"))
+			f.empty("app.log")
+			f.add("app.log", "\x00\x00\x00\x00b"+c.lineEnd)
+
+			p := f.partitions["app.log"]
+			for len(p.pending) == 0 && f.step(p, false, false) {
+			}
+
+			if isSkipped := slices.Equal(p.pending, []string{"b"}); isSkipped == c.keepsZeros || len(p.pending) == 0 {
+				t.Errorf("%q", p.pending)
+			}
+		})
+	}
+}
+
+func TestEachTruncationOfALogWithAHoleIsNoticed(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "app.log")
+	f.add("app.log", snapshot(10, 99))
+	f.expect(map[string]int64{"app.log": 10})
+	for day := 1; day < 4; day++ {
+		f.add("app.log", fmt.Sprintln("unread", day))
+		text := f.read("app.log")
+		f.add(fmt.Sprint("app.log-2027010", day), text)
+		f.empty("app.log")
+		f.add("app.log", strings.Repeat("\x00", len(text))+fmt.Sprintln("first", day))
+		f.expect(map[string]int64{"app.log": int64(10 + 2*day)})
+	}
+}
+
+func TestAPositionWithoutAChecksumContinuesInACopy(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "*.log")
+	f.add("app.log", "a\n")
+	f.expect(map[string]int64{"app.log": 1})
+
+	record := &f.partitions["app.log"].record
+	at, err := records.ParsePosition(record.Position)
+	must(t, err)
+	at.Sum = records.Checksum{}
+	record.Position, record.Source = at.Encode(), at.File
+
+	f.add("app.log", "b\n")
+	f.expect(map[string]int64{"app.log": 2})
+	f.add("app.1.log", "a\nb\nc\n")
+	f.empty("app.log")
+	f.add("app.log", "d\n")
+	f.expect(map[string]int64{"app.log": 4})
+}
