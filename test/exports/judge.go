@@ -272,7 +272,7 @@ func (j *Judge) findSilentRepeat(account *account) (payload string, isFound bool
 // or demands a gap. A release that takes another file for the old one gets past such a gap.
 func (j *Judge) Missing(other *Judge) []string {
 	return j.findRow("loaded only by the other", j.debts(), func(payload string, d debt) bool {
-		return j.arrived[payload] < min(other.arrived[payload], d.due-d.admitted-d.demanded)
+		return j.arrived[payload] < min(other.arrived[payload], d.due)-d.admitted-d.demanded
 	})
 }
 
