@@ -64,6 +64,7 @@ type file struct {
 	isGone     bool
 	isReturned bool // it came after an earlier file of the name was deleted
 	isInPlace  bool // it has overwritten the earlier file
+	wasEmpty   bool // it had no byte at some time
 	isSettled  bool // it hasn't changed since all readers caught up
 
 	text    []byte
@@ -72,6 +73,7 @@ type file struct {
 	stored  []byte         // text, or its compressed form
 	written int            // how much of stored is on disk
 	rest    []row          // the unfinished last line of a file that has gone, which a reader may deliver
+	pauses  []row          // the unfinished lines at which its writer has paused
 	due     int            // how many rows were complete when the readers last caught up
 }
 
@@ -318,6 +320,11 @@ func (f *Folder) write(file *file, path string, mayPause bool) {
 	f.must(errors.Join(err, out.Close()))
 
 	file.written, file.isSettled, file.inode = end, false, f.stat(path).Ino
+	file.wasEmpty = file.wasEmpty || end == 0
+	if line := file.unfinishedLine(); line != "" {
+		file.pauses = append(file.pauses, row{line, f.payloadOf(line)})
+	}
+
 	f.options.Note("%s has %d of %d bytes with %d rows, and the inode %d", file.name, end, len(file.stored), len(file.rows), file.inode)
 }
 
@@ -338,16 +345,32 @@ func (f *Folder) retire(old *file, isCause bool) {
 		f.noteCause(old.fileName)
 	}
 
-	text := old.stored[:old.written]
-	if unpacker, err := gzip.NewReader(bytes.NewReader(text)); err == nil && old.written < len(old.stored) {
-		text, _ = io.ReadAll(unpacker) // it is cut off
-	} else if old.isPacked() {
-		return
+	if line := old.unfinishedLine(); line != "" && old.ends[f.payloadOf(line)] == 0 {
+		old.rest, old.ends[f.payloadOf(line)] = []row{{line, f.payloadOf(line)}}, len(old.writtenText())
+	}
+}
+
+func (f *file) writtenText() []byte {
+	if !f.isPacked() {
+		return f.stored[:f.written]
 	}
 
-	if line := string(text[bytes.LastIndexByte(text, '\n')+1:]); line != "" && old.ends[f.payloadOf(line)] == 0 {
-		old.rest, old.ends[f.payloadOf(line)] = []row{{line, f.payloadOf(line)}}, len(text)
+	unpacker, err := gzip.NewReader(bytes.NewReader(f.stored[:f.written]))
+	if err != nil {
+		return nil
 	}
+
+	text, _ := io.ReadAll(unpacker) // it may be cut off
+	return text
+}
+
+func (f *file) unfinishedLine() string {
+	if f.written == len(f.stored) {
+		return ""
+	}
+
+	text := f.writtenText()
+	return string(text[bytes.LastIndexByte(text, '\n')+1:])
 }
 
 func (f *Folder) noteCause(name fileName) {

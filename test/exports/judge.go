@@ -16,6 +16,8 @@ const (
 	SameHead Rule = "same name, inode and first 4 KiB"
 	// SameText is a file with a rotated name and all text that was loaded from a file that has gone.
 	SameText Rule = "a rotated name with the whole text"
+	// Packed is a file such as a-1.csv.gz that begins with the loaded text of a-1.csv.
+	Packed Rule = "the compressed form of a loaded file"
 	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
 	NoChecksum Rule = "a rotated name with the first 4 KiB, after an older release"
 )
@@ -106,6 +108,16 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
+	// Nothing tells a new file that nobody reads from the copy of a log that was filled and emptied again.
+	wasEmpty := func(f *file) bool { return f.fileName == reporter.fileName && f.wasEmpty }
+	isUnread := func(f *file) bool {
+		return f.family == reporter.family && f.isNumbered && !j.isMatched(f) && strings.Contains(text, f.name+" may be a rotated copy")
+	}
+
+	if slices.ContainsFunc(j.folder.files, wasEmpty) && slices.ContainsFunc(j.folder.files, isUnread) {
+		return
+	}
+
 	j.problems = append(j.problems, j.describe(kind+" without a cause", reporter.fileName, text))
 }
 
@@ -123,12 +135,18 @@ func (j *Judge) applyRules() {
 // applyRulesTo looks for files that a reader may take for the one whose row it has loaded last, if that has gone.
 func (j *Judge) applyRulesTo(account *account) {
 	for i, old := range j.folder.files {
-		if !old.isGone || account.arrived[account.last] == 0 || !j.mayRead(account, old.fileName) {
+		end, hasRow := old.ends[account.last]
+		if !hasRow || account.arrived[account.last] == 0 || !j.mayRead(account, old.fileName) {
 			continue
 		}
 
-		end, hasRow := old.ends[account.last]
-		if !hasRow {
+		for _, next := range j.folder.files {
+			if next.name == old.name+".gz" && bytes.HasPrefix(next.text, old.text[:end]) {
+				j.admit(next, Packed, end)
+			}
+		}
+
+		if !old.isGone {
 			continue
 		}
 
@@ -156,7 +174,7 @@ func (j *Judge) admit(file *file, rule Rule, end int) {
 	}
 
 	if rule != SameHead {
-		j.continued[file.family] = true
+		j.continued[file.family] = j.continued[file.family] || rule != Packed
 	} else if end < len(file.text) && file.text[end-1] != '\n' {
 		// An open reader doesn't check again that a row begins at its offset.
 		line, _, _ := bytes.Cut(file.text[end:], []byte("\n"))
@@ -201,7 +219,12 @@ func (j *Judge) debts() map[string]debt {
 		}
 
 		isDemanded := j.folder.isInDoubt(file)
-		for i, row := range slices.Concat(file.rows, file.rest, j.cutRows[file]) {
+		rows := slices.Concat(file.rows, file.rest, j.cutRows[file])
+		if file.isNumbered && j.continued[file.family] {
+			rows = append(rows, file.pauses...) // the last line of a rotated file needs no line end
+		}
+
+		for i, row := range rows {
 			d := debts[row.payload]
 			d.files = append(d.files, file)
 			if isMatched && i < file.due {

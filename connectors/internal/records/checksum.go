@@ -77,6 +77,7 @@ func (c *Checksum) add(ctx context.Context, text content.Reader, end int64, insp
 type Text struct {
 	Sum       Checksum
 	HasRecord bool // a whole line follows the header
+	IsBlank   bool // it has only zero bytes and line ends
 	HasMore   bool // text follows Sum.End
 	IsTorn    bool // it ends inside compressed or encrypted data
 }
@@ -94,19 +95,21 @@ func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text
 	}
 
 	defer text.Close()
+	result.IsBlank = true
 	missing, delimiter := s.headerLines()+1, s.Config.ContentFormat().DelimiterBytes()
-	countLines := func(piece []byte) {
+	inspect := func(piece []byte) {
+		result.IsBlank = result.IsBlank && len(bytes.TrimLeft(piece, "\x00\r\n")) == 0
 		if missing > 0 {
 			missing -= bytes.Count(piece, delimiter)
 		}
 	}
 
 	for hasMore := true; hasMore && result.Sum.End < end; {
-		hasMore, err = result.Sum.add(ctx, text, end, countLines)
+		hasMore, err = result.Sum.add(ctx, text, end, inspect)
 		text.Release(result.Sum.End)
 	}
 
-	result.HasRecord = missing <= 0
+	result.HasRecord = missing <= 0 && !result.IsBlank
 
 	if err == nil {
 		var n int
@@ -203,6 +206,10 @@ func (r *Reader) skipZeros(ctx context.Context) error {
 		var err error
 		if hasMore, err = sum.add(ctx, r.content, sum.End+disk.BlockBytes, nil); err != nil {
 			return r.wrapError("read", err)
+		}
+
+		if err := r.checkHead(); err != nil {
+			return err
 		}
 
 		r.sum, r.position.Offset = Checksum{Zeros: sum.Zeros, End: sum.Zeros}, sum.Zeros

@@ -25,14 +25,14 @@ type Identity struct {
 	dev, inode string
 	HeadLen    int64
 	HeadHash   string
-	// zeros is where the text begins if the whole head is zero bytes, or 0. All files of a log may have
-	// such a head, if its program doesn't append. Its text follows the head's length, as in 4096+8000.
-	zeros int64
+	// Zeros is where the text begins if the whole head is zero bytes, or 0. All files of a log may have
+	// such a head, if its program doesn't append. As text, it follows the head's length, as in 4096+8000.
+	Zeros int64
 }
 
 func (id Identity) String() string {
-	if id.zeros > 0 {
-		return fmt.Sprintf("v1:%s:%s:%d+%d:%s", id.dev, id.inode, id.HeadLen, id.zeros, id.HeadHash)
+	if id.Zeros > 0 {
+		return fmt.Sprintf("v1:%s:%s:%d+%d:%s", id.dev, id.inode, id.HeadLen, id.Zeros, id.HeadHash)
 	}
 
 	return fmt.Sprintf("v1:%s:%s:%d:%s", id.dev, id.inode, id.HeadLen, id.HeadHash)
@@ -65,7 +65,7 @@ func ParseIdentity(s string) (id Identity, err error) {
 	}
 
 	if _, zeros, hasZeros := strings.Cut(f[3], "+"); hasZeros {
-		if _, err := fmt.Sscanf(zeros, "%d", &id.zeros); err != nil || id.zeros < 0 {
+		if _, err := fmt.Sscanf(zeros, "%d", &id.Zeros); err != nil || id.Zeros < 0 {
 			return id, fmt.Errorf("%w: source identity %q is not that of a file", checkpoint.ErrForeign, s)
 		}
 	}
@@ -77,7 +77,7 @@ func ParseIdentity(s string) (id Identity, err error) {
 func ReadIdentity(f *os.File, shared bool, n int64) (Identity, error) {
 	id, err := ReadHead(f, shared, n)
 	if err == nil && id.HeadHash == zeroHead {
-		id.zeros, err = findText(f)
+		id.Zeros, err = findText(f)
 	}
 
 	return id, err
@@ -111,17 +111,17 @@ func findText(f content.File) (offset int64, _ error) {
 
 // checkText returns an error if a file that begins with zero bytes was emptied again.
 func (id Identity) checkText(f content.File) error {
-	if id.zeros == 0 {
+	if id.Zeros == 0 {
 		return nil
 	}
 
 	var first [1]byte
-	if _, err := f.ReadAt(first[:], id.zeros); err != nil && !errors.Is(err, io.EOF) {
+	if _, err := f.ReadAt(first[:], id.Zeros); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read %s: %w", f.Name(), err)
 	}
 
 	if first[0] == 0 {
-		return disk.GapError(fmt.Errorf("%s was %w: the text that began at byte %d has gone", f.Name(), ErrRewritten, id.zeros))
+		return disk.GapError(fmt.Errorf("%s was %w: the text that began at byte %d has gone", f.Name(), ErrRewritten, id.Zeros))
 	}
 
 	return nil
@@ -202,8 +202,8 @@ func (r *Reader) checkHead() error {
 		r.head.text = r.head.identity.String()
 	}
 
-	if id := &r.head.identity; id.zeros == 0 && id.HeadHash == zeroHead {
-		if id.zeros, err = findText(r.file); err != nil {
+	if id := &r.head.identity; id.Zeros == 0 && id.HeadHash == zeroHead {
+		if id.Zeros, err = findText(r.file); err != nil {
 			return r.wrapError("read", err)
 		}
 

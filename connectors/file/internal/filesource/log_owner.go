@@ -211,7 +211,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	s, since, hasShape := l.source, at.Log.Shapes[file.name.shape], at.Log.hasShape(file.name)
-	for _, finished := range at.Log.Finished {
+	for _, finished := range slices.Backward(at.Log.Finished) {
 		if isMoved, err := s.isMoved(ctx, f, finished); err != nil {
 			return verdict{}, err
 		} else if isMoved {

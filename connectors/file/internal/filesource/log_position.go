@@ -35,7 +35,7 @@ type logMemory struct {
 	Renames bool `json:"renames,omitempty"`
 	// Truncates means that the log was seen to be copied and emptied.
 	Truncates bool `json:"truncates,omitempty"`
-	// Finished has the last files that were read before this one, if another partition may ask about them.
+	// Finished has the last files that were read before this one. If no other partition may meet them, it has only one.
 	Finished []fileTrace `json:"finished,omitempty"`
 	// ListsAll means that Finished was kept since the first of Shapes was found.
 	ListsAll bool `json:"lists_all,omitempty"`
@@ -90,8 +90,8 @@ func (p logPosition) trace() fileTrace {
 	return trace
 }
 
-func (m *logMemory) addFinished(file fileTrace) {
-	m.Finished = append(m.Finished[max(len(m.Finished)+1-maxFinished, 0):], file)
+func (m *logMemory) addFinished(file fileTrace, limit int) {
+	m.Finished = append(m.Finished[max(len(m.Finished)+1-limit, 0):], file)
 }
 
 // listedSince returns a time after which each file of the log is in Finished, or is yet to be finished. A compressed

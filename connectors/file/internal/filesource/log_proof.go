@@ -44,15 +44,17 @@ func (s *Source) compareText(ctx context.Context, f *os.File, trace fileTrace) (
 		return otherText, records.Checksum{}, nil
 	}
 
-	end := trace.offset
+	end := max(trace.offset, trace.ID.Zeros+1)
 	if trace.Sum.HasText() {
 		end = trace.Sum.End
 	}
 
 	text, err := s.sumText(ctx, f, end)
 	switch {
-	case err != nil, !trace.Sum.HasText() && len(bytes.TrimLeft(s.readHead(f), "\x00")) == 0:
+	case err != nil, text.IsBlank && !trace.TrustsHead:
 		return otherText, text.Sum, err
+	case !trace.Sum.HasText() && trace.ID.Zeros > 0 && (!text.Sum.HasText() || text.Sum.Zeros != trace.ID.Zeros):
+		return otherText, text.Sum, nil
 	case trace.Sum.HasText() && (!text.Sum.HasText() || text.Sum.Zeros != trace.Sum.Zeros):
 		return otherText, text.Sum, nil
 	case text.Sum.End < end:

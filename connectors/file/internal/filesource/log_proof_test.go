@@ -278,3 +278,19 @@ func TestAPositionWithoutAChecksumContinuesInACopy(t *testing.T) {
 	f.add("app.log", "d\n")
 	f.expect(map[string]int64{"app.log": 4})
 }
+
+func TestLateLinesDoNotMakeARotatedFileANewOne(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "app.log")
+	f.add("app.log", "a\n")
+	f.expect(map[string]int64{"app.log": 1})
+	f.rename("app.log", "app.log.1")
+	f.add("app.log", "b\n")
+	f.expect(map[string]int64{"app.log": 2})
+
+	f.add("app.log.1", "late\n")
+	f.rename("app.log.1", "app.log.2")
+	f.rename("app.log", "app.log.1")
+	f.add("app.log", "c\n")
+	f.expect(map[string]int64{"app.log": 4})
+}

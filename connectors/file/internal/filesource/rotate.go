@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -280,7 +281,11 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 			continue
 		}
 
-		_, isTaken, err := l.findRival(ctx, f, file)
+		isTaken, err := l.hasFinished(ctx, f, file)
+		if err == nil && !isTaken {
+			_, isTaken, err = l.findRival(ctx, f, file)
+		}
+
 		if err == nil && !isTaken {
 			return f, index, nil
 		}
@@ -296,6 +301,27 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 
 	f, err = view.live.open()
 	return f, index, err
+}
+
+// hasFinished reports whether the log has left f before. Late lines make such a file look like a later one. Its own
+// partition reads them, or else the log.
+func (l *RotatedLog) hasFinished(ctx context.Context, f *os.File, file *logFile) (bool, error) {
+	for _, finished := range slices.Backward(l.at.Log.Finished) {
+		if isRenamed, err := l.source.isRenamed(ctx, f, finished); err != nil {
+			return false, err
+		} else if !isRenamed {
+			continue
+		}
+
+		if file.name.shape != "" && l.seesOthers() && l.source.partitionAt(file.path) != "" {
+			return true, nil
+		}
+
+		hasRest, err := l.takeRest(ctx, f, file, finished)
+		return !hasRest, err
+	}
+
+	return false, nil
 }
 
 // openAt makes f the current file, and takes it. If f is from a view, it has the index there.
@@ -329,8 +355,12 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	next.SumPositions(l.at.Log.Truncates)
-	if isNext && l.at.Offset > 0 && l.mayBeAsked() {
-		l.at.Log.addFinished(l.at.trace())
+	switch {
+	case !isNext || l.at.Offset == 0:
+	case l.mayBeAsked():
+		l.at.Log.addFinished(l.at.trace(), maxFinished)
+	case view != nil && view.own >= 0:
+		l.at.Log.addFinished(l.at.trace(), 1)
 	}
 
 	if l.latest = math.MaxInt64; view != nil && index < len(view.files) {
