@@ -16,6 +16,8 @@ const (
 	SameHead Rule = "same name, inode and first 4 KiB"
 	// SameText is a file with a rotated name and all text that was loaded from a file that has gone.
 	SameText Rule = "a rotated name with the whole text"
+	// ShortCopy is a file with a rotated name and the first 4 KiB of a longer one that was overwritten in place, as by copytruncate.
+	ShortCopy Rule = "a shorter file with a rotated name, beside an emptied one"
 	// Packed is a file such as a-1.csv.gz that begins with the loaded text of a-1.csv.
 	Packed Rule = "the compressed form of a loaded file"
 	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
@@ -101,7 +103,10 @@ func (j *Judge) Warning(name, text string) { j.report("warning", name, text) }
 
 func (j *Judge) report(kind, name, text string) {
 	reporter := j.account(name)
-	reporter.reports++
+	if reporter.reports++; j.continued[reporter.family] {
+		return // to a reader of logs, a file of the family has gone after a rotation
+	}
+
 	for _, other := range j.accounts {
 		if other.hasCause && j.mayRead(reporter, other.fileName) {
 			return
@@ -141,7 +146,8 @@ func (j *Judge) applyRulesTo(account *account) {
 		}
 
 		for _, next := range j.folder.files {
-			if next.name == old.name+".gz" && bytes.HasPrefix(next.text, old.text[:end]) {
+			mayBeShifted := j.continued[old.family] && next.family == old.family && next != old && next.isPacked()
+			if (next.name == old.name+".gz" || mayBeShifted) && bytes.HasPrefix(next.text, old.text[:end]) {
 				j.admit(next, Packed, end)
 			}
 		}
@@ -161,11 +167,21 @@ func (j *Judge) applyRulesTo(account *account) {
 			case !next.isNumbered || next.isGone:
 			case account.last != "" && bytes.HasPrefix(next.text, old.text[:end]):
 				j.admit(next, SameText, end)
+			case j.isOverwritten(i) && len(next.text) < end && bytes.HasPrefix(next.text, old.text[:head]):
+				j.admit(next, ShortCopy, end)
 			case account.isOldRelease && bytes.HasPrefix(next.text, old.text[:head]):
 				j.admit(next, NoChecksum, end)
 			}
 		}
 	}
+}
+
+// isOverwritten reports whether the file with an index was overwritten in place.
+func (j *Judge) isOverwritten(index int) bool {
+	later := j.folder.files[index+1:]
+	next := slices.IndexFunc(later, func(f *file) bool { return f.name == j.folder.files[index].name })
+
+	return next >= 0 && later[next].isInPlace
 }
 
 func (j *Judge) admit(file *file, rule Rule, end int) {

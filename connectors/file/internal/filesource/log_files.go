@@ -23,6 +23,7 @@ type logFile struct {
 	info     fs.FileInfo
 	name     rotatedName      // zero for the live file
 	id       records.Identity // only of the live file, which may be emptied after the listing
+	match    textMatch        // with the text of the position, if this is its copy
 	shortSum records.Checksum // of a copy that lacks the end of the position's text
 }
 

@@ -35,6 +35,8 @@ type verdict struct {
 	isOthers bool
 	// isLost means that it can't be told which partition reads the file.
 	isLost bool
+	// wasShifted means that the file may have had another rotated name, and another partition.
+	wasShifted bool
 	// waitsFor is the path of a partition whose next commit decides. With isGuess, it may never do so.
 	waitsFor string
 	isGuess  bool
@@ -76,7 +78,7 @@ func (l *RotatedLog) positionOf(ctx context.Context, path string) (logPosition, 
 }
 
 // mayBegin reports whether this partition reads f. If that isn't decided yet, it sets l.waiting.
-func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
+func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bool, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return false, err
@@ -90,7 +92,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
 			return false, err
 		}
 
-		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience()) {
+		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience(l.source.patience)) {
 			waitsFor = verdict.waitsFor
 		}
 
@@ -98,7 +100,8 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
 			repeated = verdict.waitsFor
 		}
 
-		isLost = isLost || verdict.isLost
+		// A claim names only the first file of a partition, so others can't see that it has begun a later one.
+		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
 	}
 
 	switch {
@@ -111,7 +114,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
 		return false, disk.GapError(fmt.Errorf("%s was renamed by a rotation before its first run, so it is unknown whether it has been read", f.Name()))
 	}
 
-	if l.guessedAt = (time.Time{}); repeated != "" {
+	if repeated != "" {
 		l.warn(f.Name() + " begins with the records of " + repeated + ", which has gone, and is read on its own: those records arrive again")
 	}
 
@@ -119,12 +122,12 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File) (bool, error) {
 }
 
 // hasPatience reports whether the partition still waits for evidence that may never come.
-func (l *RotatedLog) hasPatience() bool {
+func (l *RotatedLog) hasPatience(limit time.Duration) bool {
 	if l.guessedAt.IsZero() {
 		l.guessedAt = time.Now()
 	}
 
-	return !l.endsAtEnd() && time.Since(l.guessedAt) < l.source.patience
+	return !l.endsAtEnd() && time.Since(l.guessedAt) < limit
 }
 
 // judgeFile decides whether f belongs to the log that its name suggests, or to a partition that has had it under another name.
@@ -158,6 +161,10 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	isDecidedByLog := result.waitsFor != "" && !result.isGuess
 	if rivals, err := l.judgeByRival(ctx, f, file); rivals.isOthers || rivals.isLost && !isDecidedByLog || err != nil {
 		return rivals, err
+	}
+
+	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
+		result.wasShifted = true
 	}
 
 	if result.waitsFor == "" && (file.name.isTemporary || !file.name.isPlain && noOriginal == nil) {
@@ -264,7 +271,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	case view.own < 0:
 		guess.repeats = view.leftCopy != nil && view.leftCopy.path == file.path && !file.name.isPlain && at.Offset > 0
 		return guess, nil // the log has ended, or its run is ahead of its checkpoint
-	case index >= 0 && view.files[index].modified() >= view.earliest(view.first):
+	case index >= view.first:
 		return wait, nil
 	}
 
@@ -281,7 +288,7 @@ func (s *Source) judgeBesideLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	if isCopy, err := s.beginsWith(ctx, live, f); isCopy || err != nil {
-		return verdict{waitsFor: live.Name(), isGuess: !hasShape || at.Log.Renames}, err
+		return verdict{waitsFor: live.Name(), isGuess: !hasShape || at.Log.Renames || at.Log.ListsAll && !at.Log.Truncates}, err
 	}
 
 	// The log may have been emptied since it was looked at.

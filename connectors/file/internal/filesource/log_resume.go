@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -23,7 +24,7 @@ func (s *Source) openLog(ctx context.Context, claim connectors.Claim, path strin
 
 	log := &RotatedLog{source: s, claim: claim, path: path, at: at, isNew: claim.Record.Position.IsZero()}
 	for ctx.Err() == nil {
-		if err := log.resume(ctx); err == nil {
+		if err := log.resume(ctx); err == nil || errors.Is(err, errUndecided) {
 			return log, nil
 		} else if !errors.Is(err, errMoved) {
 			return nil, err
@@ -144,7 +145,16 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 			}
 
 			isFound, err := file.check(func(f *os.File) (bool, error) {
-				return l.isLaterName(ctx, f, &file, l.path, l.at.trace())
+				if isLater, err := l.isLaterName(ctx, f, &file, l.path, l.at.trace()); !isLater || l.source.isSame(f, l.at.id) {
+					return isLater, err
+				}
+
+				if !name.isTemporary && !slices.Contains(earlierPaths(&file), l.path) {
+					return false, nil
+				}
+
+				_, isTaken, err := l.findRival(ctx, f, &file)
+				return !isTaken, err
 			})
 			if isFound || err != nil {
 				return &file, err
@@ -188,7 +198,7 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 func (l *RotatedLog) continueIn(ctx context.Context, f *os.File, view *logView) (isOurs bool, err error) {
 	if view == nil || view.own < 0 {
 		if l.isNew {
-			if isOurs, err := l.mayBegin(ctx, f); !isOurs {
+			if isOurs, err := l.mayBegin(ctx, f, true); !isOurs {
 				f.Close()
 				return false, err
 			}
@@ -215,6 +225,7 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 		if err != nil {
 			return err
 		} else if f != nil {
+			l.at.Log.Truncates = view.keepsInode && index < len(view.files)
 			return l.openAt(f, startAfter(l.at.Position), view, index)
 		}
 
@@ -249,7 +260,7 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 		return err
 	}
 
-	if isOurs, err := l.mayBegin(ctx, f); !isOurs {
+	if isOurs, err := l.mayBegin(ctx, f, true); !isOurs {
 		f.Close()
 		return err
 	}

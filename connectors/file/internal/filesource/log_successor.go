@@ -43,7 +43,7 @@ func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
 		return l.checkIsAnother(ctx, f) // it may have been emptied
 	}
 
-	isOurs, err := l.mayBegin(ctx, f)
+	isOurs, err := l.mayBegin(ctx, f, l.at.wasEmpty() && view.keepsInode)
 	if isOurs {
 		err = l.checkIsAnother(ctx, f)
 	}

@@ -20,6 +20,7 @@ type logView struct {
 	own    int       // the index of the position's file in files, or -1
 	first  int       // the index of the first file that may have unread records
 	others []logFile // their names fit, but nothing shows that they are the log's, or they can't be read
+	older  []logFile // they existed when the log was claimed empty
 
 	leftCopy   *logFile // has the text of the position, but is left to its own partition
 	keepsInode bool     // the live file is that of the position, though it may have been emptied
@@ -51,6 +52,7 @@ func (s *Source) viewLog(ctx context.Context, path string, at logPosition) (*log
 			if isOld, err := at.isBeforeEmpty(&file); err != nil {
 				return nil, err
 			} else if isOld {
+				view.older = append(view.older, file)
 				continue
 			}
 		}
@@ -121,7 +123,7 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 	trace.TrustsHead = trace.TrustsHead || at.Log.hasShape(file.name)
 
 	match, sum, err := file.source.compareText(ctx, f, trace)
-	switch {
+	switch file.match = match; {
 	case match == otherText:
 		return false, err
 	case match == shorterText && trace.Sum.HasText():
@@ -258,7 +260,7 @@ func (v *logView) isRedundant(ctx context.Context, f *os.File, file *logFile) (b
 
 	var originals []logFile
 	if !file.name.isPlain {
-		originals = slices.DeleteFunc(slices.Clone(v.files), func(other logFile) bool { return !other.name.isPlain })
+		originals = slices.DeleteFunc(slices.Concat(v.files, v.older), func(other logFile) bool { return !other.name.isPlain })
 	}
 
 	if v.live != nil {

@@ -62,6 +62,11 @@ func (l *RotatedLog) Read(ctx context.Context) (*message.Batch, error) {
 			return batch, nil
 		}
 
+		if errors.Is(err, errUndecided) {
+			l.isBusy = true
+			return nil, connectors.ErrEndOfInput
+		}
+
 		if err != nil && !errors.Is(err, errMoved) {
 			return nil, err
 		}
@@ -145,21 +150,18 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 	}
 
 	view, err := l.source.viewLog(ctx, l.path, l.at)
-	if err == nil && view.keepsInode && (view.own >= 0 || l.at.wasEmpty() && len(view.files) > 0) {
+	if err == nil && view.keepsInode && view.own >= 0 {
 		l.at.Log.Truncates = true
 	}
 
-	if err != nil || view.own < 0 || l.at.Log.hasShape(view.files[view.own].name) {
+	if err != nil || view.own < 0 {
 		return view, err
 	}
 
-	// A partition that has begun the file keeps it. One that can't see our decision would read it too.
 	own := &view.files[view.own]
-	isTaken := !l.seesOthers() && l.source.partitionAt(own.path) != ""
-	if !isTaken {
-		if isTaken, err = l.isReadByOther(ctx, own); err != nil {
-			return nil, err
-		}
+	isTaken, err := l.isTaken(ctx, view)
+	if err != nil {
+		return nil, err
 	}
 
 	if isTaken {
@@ -171,6 +173,10 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 		return l.source.viewLog(ctx, l.path, without)
 	}
 
+	if l.at.Log.hasShape(own.name) {
+		return view, nil
+	}
+
 	if l.at.Log.Shapes == nil {
 		l.at.Log.Shapes, l.at.Log.ListsAll = map[string]int64{}, true
 	}
@@ -180,15 +186,33 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 	return view, err
 }
 
-func (l *RotatedLog) isReadByOther(ctx context.Context, file *logFile) (bool, error) {
-	f, err := file.open()
-	if err != nil {
-		return false, err
+// errUndecided means that another partition may have begun a file, and hasn't committed yet.
+var errUndecided = errors.New("another partition may read the file")
+
+// isTaken reports whether the file with the text of the position is another partition's. One that has begun
+// the file keeps it. One that can't see our decision would read it too.
+func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
+	own := &view.files[view.own]
+	hasShape := l.at.Log.hasShape(own.name)
+	switch {
+	case hasShape && (own.name.shape == "" || own.match == otherText):
+		return false, nil
+	case !hasShape && !l.seesOthers() && l.source.partitionAt(own.path) != "":
+		return true, nil
 	}
 
-	defer f.Close()
-	_, hasRead, err := l.findRival(ctx, f, file)
-	return hasRead, err
+	return own.check(func(f *os.File) (bool, error) {
+		rival, hasRead, err := l.findRival(ctx, f, own)
+
+		// An export that began with the text of the log, and had more, was no copy while the log was at its path.
+		mayBeBegun := rival != "" && own.match == longerText && !hasShape
+		if !hasRead && err == nil && mayBeBegun && l.hasPatience(l.source.patience/6) {
+			l.waiting = idle.State{IsBusy: true, Waits: "the log may continue in " + own.path + ", so it waits to see whether the partition of that file reads it"}
+			return false, errUndecided
+		}
+
+		return hasRead, err
+	})
 }
 
 // openCopy continues in the copy that was made before the current file was emptied. Without a copy, the
@@ -377,6 +401,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 		l.at.Log.Modified = l.openedAt
 	}
 
+	l.guessedAt = time.Time{}
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
 	return l.switchReader(next)
 }
