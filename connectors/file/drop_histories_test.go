@@ -34,7 +34,7 @@ func TestDropFolderHistories(t *testing.T) {
 			h := newDropHistory(t, first+i)
 			defer func() {
 				if t.Failed() {
-					t.Logf("%s, %s, move_to %q:\n%s", h.kind, h.cfg.Path, h.cfg.MoveTo, strings.Join(h.steps, "\n"))
+					t.Logf("%s, %s, move_to %q, writers hidden: %t:\n%s", h.kind, h.cfg.Path, h.cfg.MoveTo, h.hidesWriters, strings.Join(h.steps, "\n"))
 				}
 			}()
 
@@ -58,6 +58,10 @@ type delivery struct {
 	first    int  // how many values it had when it first appeared
 	isLost   bool // others have taken it away
 	isClosed bool // nothing can be appended
+
+	loadedBefore int  // how many rows the output had when it appeared
+	late         int  // how many of its last values were written after it had left its name
+	isExposed    bool // a node was lost that may have been the last to have it open
 }
 
 type dropHistory struct {
@@ -71,6 +75,8 @@ type dropHistory struct {
 	writer     *os.File // has written half of a row
 	isMounted  bool
 	isAway     bool // the last file has another name for now
+	uploads    []*upload
+	isAtomic   bool // the output has transactions
 
 	owner      *dropRun   // nil while the partition has no run
 	former     []*dropRun // fenced, but not yet ended
@@ -100,6 +106,13 @@ func newDropHistory(t *testing.T, seed uint64) *dropHistory {
 		h.cfg.UnchangedFor = 30 * time.Second
 	}
 
+	if h.isAtomic = h.oneIn(2); h.isAtomic {
+		h.commitInTransactions()
+	}
+
+	h.hidesWriters, h.carryover = h.oneIn(2), &connectors.Carryover{}
+	t.Cleanup(func() { must(t, h.carryover.Close()) })
+
 	return h
 }
 
@@ -110,13 +123,21 @@ func (h *dropHistory) note(format string, args ...any) {
 }
 
 func (h *dropHistory) step() {
-	switch n := h.random.IntN(100); {
+	switch n := h.random.IntN(112); {
+	case n >= 110 && h.isMounted:
+		h.correctFile()
+	case n >= 108:
+		h.restartRun()
+	case n >= 100 && len(h.uploads) > 0:
+		h.continueUpload(h.uploads[h.random.IntN(len(h.uploads))])
 	case n < 60:
 		h.stepOwner()
 	case n < 66 && len(h.former) > 0:
 		h.stepFormer()
 	case n < 70:
 		h.loseOwner(h.oneIn(2))
+	case n < 78 && h.writer == nil && len(h.uploads) > 0:
+		h.pauseUploads()
 	case n < 78 && h.writer == nil:
 		h.note("a minute passes")
 		h.now = h.now.Add(time.Minute)
@@ -164,7 +185,7 @@ func (h *dropHistory) stepPartner() {
 		h.isAway = false
 	case !h.hasFile():
 		h.deliver(h.oneIn(2))
-	case !h.last().isClosed && h.oneIn(5):
+	case !h.last().isClosed && !h.isUploading() && h.oneIn(5):
 		value := h.newValue()
 		h.note("half of row %s is appended", value)
 		h.last().values, h.last().content = append(h.last().values, value), h.last().content+value
@@ -181,9 +202,9 @@ func (h *dropHistory) stepPartner() {
 
 func (h *dropHistory) deliver(isInPlace bool) {
 	next := &delivery{isClosed: h.kind != "txt" && h.kind != "csv"}
-	if len(h.deliveries) > 0 && !h.hasFile() && h.oneIn(3) {
+	if len(h.deliveries) > 0 && !h.hasFile() && !h.isUploading() && h.oneIn(3) {
 		*next = *h.last()
-		next.values, next.isLost = slices.Clone(next.values), false
+		next.values, next.isLost, next.late, next.isExposed = slices.Clone(next.values), false, 0, false
 	} else {
 		for n := h.random.IntN(6); n > 0 || h.kind == "parquet" && len(next.values) == 0; n-- {
 			next.values = append(next.values, h.newValue())
@@ -195,18 +216,34 @@ func (h *dropHistory) deliver(isInPlace bool) {
 	}
 
 	h.note("%q is sent, in place: %t, closed: %t", next.values, isInPlace, next.isClosed)
-	h.deliveries = append(h.deliveries, next)
+	h.deliveries, next.loadedBefore = append(h.deliveries, next), len(h.loaded)
 	h.awaitTick()
 	if isInPlace {
 		must(h, os.WriteFile(h.name, []byte(next.content), 0o600))
 	} else {
 		must(h, errors.Join(os.WriteFile(h.name+".new", []byte(next.content), 0o600), os.Rename(h.name+".new", h.name)))
 	}
+
+	if isInPlace && !next.isClosed && h.hidesWriters && h.cfg.UnchangedFor == 0 && h.oneIn(2) {
+		h.keepUploading()
+	}
+}
+
+// correctFile replaces a file that the output has refused from its first row.
+func (h *dropHistory) correctFile() {
+	if !h.hasFile() || h.writer != nil || h.isUploading() || h.last().loadedBefore != len(h.loaded) {
+		return
+	}
+
+	h.note("the file is refused, and corrected")
+	h.loseOwner(true)
+	h.last().isLost, h.hasCause = true, h.hasCause || !h.isAtomic
+	h.deliver(h.oneIn(2))
 }
 
 // disturb does something to the last file that may cause a gap.
 func (h *dropHistory) disturb() {
-	if !h.hasFile() || h.writer != nil {
+	if !h.hasFile() || h.writer != nil || h.isUploading() {
 		return
 	}
 
@@ -242,17 +279,25 @@ func (h *dropHistory) loseOwner(isKilled bool) {
 	}
 
 	h.owner = nil
+	h.loseNode()
 }
 
 // passGate may freeze a run right after a successful check, or kill it. The gate of a former owner stays open,
 // which is worse than anything that really happens.
 func (h *dropHistory) passGate(r *dropRun) error {
+	defer func() {
+		if h.owner != r {
+			h.exposeUploads(true) // it takes the file, but can't load its rest
+		}
+	}()
+
 	if h.frozen == 2 || !h.oneIn(3) {
 		return nil
 	}
 
 	if h.owner == r {
 		h.owner = nil
+		h.loseNode()
 	}
 
 	if h.oneIn(3) {
@@ -334,11 +379,13 @@ func (h *dropHistory) readOrSleep(r *dropRun) {
 		r.commit(len(r.pending))
 		h.owner = nil
 		r.close()
+		h.loseNode()
 	case errors.Is(err, connectors.ErrEndOfInput):
 		if len(r.pending) == 0 && !r.reader.(idle.Reader).IdleState().IsBusy && h.oneIn(2) {
 			h.note("sleep")
 			h.owner, h.sleepStamp = nil, stamp
 			r.close()
+			h.replaceCarryover()
 		}
 	default:
 		must(h, err)
@@ -353,6 +400,15 @@ func (h *dropHistory) calmDown() {
 
 	if h.writer != nil || h.isAway {
 		h.stepPartner()
+	}
+
+	for len(h.uploads) > 0 {
+		h.continueUpload(h.uploads[0])
+	}
+
+	// If others have deleted the file of the position, only the next one shows that the mount isn't just empty.
+	if h.hidesWriters && h.isHarsh && !h.hasFile() {
+		h.deliverRow()
 	}
 
 	h.frozen = 2
@@ -406,8 +462,8 @@ func (h *dropHistory) judge() {
 			moved[file.content]++
 		}
 
-		for _, value := range file.values {
-			if sent[value]++; isTaken {
+		for i, value := range file.values {
+			if sent[value]++; isTaken && (!file.isExposed || i < len(file.values)-file.late) {
 				owed[value]++
 			}
 		}

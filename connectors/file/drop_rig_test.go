@@ -3,7 +3,9 @@ package file
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -31,6 +34,9 @@ type dropFolder struct {
 	cfg             Config
 	spec            route.Spec
 	now             time.Time
+	hidesWriters    bool                  // as the kernel does if the files are another user's
+	carryover       *connectors.Carryover // of the node
+	warnings        []string              // that are events too
 
 	record checkpoint.Record
 	loaded []droppedRow
@@ -110,8 +116,44 @@ func (d *dropFolder) source() *filesource.Source {
 	must(d, err)
 
 	files := source.(*filesource.Source)
+	findWriter := files.FindWriter
 	files.QuietPeriod, files.Now = time.Microsecond, func() time.Time { return d.now }
+	files.FindWriter = func(f *os.File, path string) filesource.Writer {
+		switch {
+		case d.hidesWriters:
+			return filesource.WriterUnknown
+		case findWriter(f, path) == filesource.WriterActive:
+			return filesource.WriterActive
+		}
+
+		return filesource.WriterNone // on any file system
+	}
+
 	return files
+}
+
+// warned counts the warnings with a text.
+func (d *dropFolder) warned(text string) (count int) {
+	for _, warning := range d.warnings {
+		if strings.Contains(warning, text) {
+			count++
+		}
+	}
+
+	return count
+}
+
+// commitInTransactions gives the route an output that declares transactions.
+func (d *dropFolder) commitInTransactions() {
+	table := Type()
+	table.Name, table.Sink = "table", func(any) route.SinkCapabilities {
+		return route.SinkCapabilities{Repeat: route.RepeatByTransaction, Durable: true}
+	}
+
+	types := connectors.NewRegistry([]connectors.Type{Type(), table}, nil)
+	spec, err := route.DecodeRoute("r", "input: {file: {path: a}}\noutput: {table: {path: b}}\n", types)
+	must(d, err)
+	d.spec.Output = spec.Output
 }
 
 func (d *dropFolder) partition() connectors.Partition {
@@ -184,13 +226,20 @@ type pendingRows struct {
 
 func (d *dropFolder) claim() *dropRun {
 	d.Helper()
-	source := d.source()
+	return d.claimFrom(d.source())
+}
+
+func (d *dropFolder) claimFrom(source *filesource.Source) *dropRun {
+	d.Helper()
 	identity, err := source.Identify(d.Context(), d.partition(), d.record.Source)
 	must(d, err)
 
 	d.record.Source = identity
 	r := &dropRun{dropFolder: d, gate: func() error { return nil }, durable: d.record.Position}
-	r.reader, err = source.Open(d.Context(), connectors.Claim{Partition: d.partition(), Record: d.record, Gate: func() error { return r.gate() }})
+	log := logging.Observe(slog.NewTextHandler(io.Discard, nil), logging.Event, func(text string) { d.warnings = append(d.warnings, text) })
+	r.reader, err = source.Open(d.Context(), connectors.Claim{
+		Partition: d.partition(), Key: "stock", Record: d.record, Gate: func() error { return r.gate() }, Carryover: d.carryover, Log: slog.New(log),
+	})
 	must(d, err)
 	d.Cleanup(r.close)
 

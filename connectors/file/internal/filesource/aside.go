@@ -136,6 +136,7 @@ func (s *Source) listTaken(ctx context.Context) ([]connectors.Partition, error) 
 		return nil, listErr
 	}
 
+	s.watchUploads(partitions)
 	names, err := s.namesWithAside()
 	if err != nil {
 		return nil, err

@@ -5,5 +5,3 @@ package filesource
 import "os"
 
 func birthTime(*os.File) int64 { return 0 }
-
-func hasWriter(*os.File) bool { return false }

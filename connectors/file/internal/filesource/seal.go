@@ -81,8 +81,15 @@ func isFileOf(f *os.File, at records.Position, isAside bool) (bool, error) {
 	// The number of the device may change with a restart. That must not make an old file a new one.
 	if err := records.VerifyIdentity(f, id, true); errors.Is(err, connectors.ErrGap) {
 		return false, nil
-	} else if err != nil || at.Seal == "" {
-		return err == nil, err
+	} else if err != nil {
+		return false, err
+	}
+
+	switch {
+	case at.Seal == "" && at.AtEnd: // of an older release, or of a route that left its files in place
+		return false, doubtError(f)
+	case at.Seal == "":
+		return true, nil
 	}
 
 	var then seal
@@ -105,9 +112,14 @@ func isFileOf(f *os.File, at records.Position, isAside bool) (bool, error) {
 		return true, nil
 	}
 
-	return false, &connectors.Error{
+	return false, doubtError(f)
+}
+
+// doubtError is the gap at a file that may have been loaded. A copy has another inode, so it is clearly a new file.
+func doubtError(f *os.File) error {
+	return &connectors.Error{
 		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: cannot tell whether %s is the file that was loaded last, or a new one with the same records", connectors.ErrGap, f.Name()),
-		Hint:  "to load all of it, give it another name; otherwise take it out of the folder",
+		Err:   fmt.Errorf("%w: cannot tell whether %s is the file that was loaded last, or a new one that begins like it", connectors.ErrGap, f.Name()),
+		Hint:  "to load all of it, copy it to a hidden name and rename the copy over it; if it is loaded, remove it",
 	}
 }

@@ -1,14 +1,18 @@
 package filesource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"strconv"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -19,6 +23,41 @@ var _ connectors.Seeker = (*Source)(nil)
 // Seek implements connectors.Seeker. Records are numbered from 0. To find where a record begins,
 // Seek reads the file up to there.
 func (s *Source) Seek(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
+	if fileconfig.TakesFiles(s.Config) {
+		return s.seekTaken(ctx, p, value)
+	}
+
+	return s.seekInFile(ctx, p, value)
+}
+
+// seekTaken seeks in the file that has the name now, since the earlier ones are gone.
+func (s *Source) seekTaken(ctx context.Context, p connectors.Partition, value string) (none message.Position, _ error) {
+	name, err := s.FilePath(p)
+	if err != nil {
+		return none, err
+	}
+
+	f, err := disk.OpenRegular(s.Spec.Access, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return none, connectors.Permanent(fmt.Errorf("cannot set a position in %s: the file has left its folder (to load it again, send it again)", name), "")
+	} else if err != nil {
+		return none, err
+	}
+	defer f.Close()
+
+	id, idErr := records.ReadIdentity(f, s.Shared, records.HeadBytes)
+	sealed, sealErr := readSeal(f, seal{})
+	found, seekErr := s.seekInFile(ctx, p, value)
+	at, parseErr := records.ParsePosition(found)
+	if err := cmp.Or(idErr, sealErr, seekErr, parseErr); err != nil {
+		return none, err
+	}
+
+	at.File, at.Seal = id.String(), sealed.String()
+	return at.Encode(), nil
+}
+
+func (s *Source) seekInFile(ctx context.Context, p connectors.Partition, value string) (message.Position, error) {
 	if value == "earliest" {
 		return s.earliestPosition(), nil
 	}

@@ -15,6 +15,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -51,6 +52,10 @@ type Source struct {
 
 	// Now is time.Now, except in tests.
 	Now func() time.Time
+	// FindWriter is findWriter, except in tests.
+	FindWriter func(f *os.File, path string) Writer
+
+	guessWarning sync.Once
 }
 
 func New(config any, site connectors.Site) (connectors.Source, error) {
@@ -60,7 +65,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 		return nil, fmt.Errorf("file source: %w", err)
 	}
 
-	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now}
+	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now, FindWriter: findWriter}
 	s.listings.maxRest, s.patience = maxListingRest, defaultPatience
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {

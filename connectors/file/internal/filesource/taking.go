@@ -17,12 +17,18 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // noFile is the identity in a position after a file was taken away. Older releases find that no file has it.
 const noFile = "v1:-:none:0:0"
+
+// replacedNumbers is how many numbers a file uses up if it is replaced before its first commit. Dead letters and
+// handlers may have seen its records, and would take others with the same numbers for repeats.
+const replacedNumbers = 1_000_000_000
 
 // takingPoll is how often a run that exits at the end of its input looks at what it waits for.
 const takingPoll = 20 * time.Millisecond
@@ -31,6 +37,7 @@ const takingPoll = 20 * time.Millisecond
 var (
 	errWaiting   = errors.New("waiting for a commit, or for time to pass")
 	errLookAgain = errors.New("the file has changed")
+	errCorrected = errors.New("another file replaces one of which nothing was committed")
 )
 
 // takingReader reads the files of one name, one after another, and deletes or moves each once its records are durable.
@@ -38,6 +45,7 @@ var (
 // Only a higher position can be committed, so two numbers between the files have no record. If a file ends at
 // number n, then n+1 says that it was taken away, and n+2 names the next file. That file begins at n+2 whether or
 // not n+1 was committed, and only after n+2 is durable. So no number ever stands for records of two files.
+// A file that grows after it was taken away is named again in the same way (see lingeringFiles).
 type takingReader struct {
 	source *Source
 	claim  connectors.Claim
@@ -54,6 +62,8 @@ type takingReader struct {
 	awaited     int64            // nothing is read until this number is settled
 	file        *takenFile       // nil if none is open
 	isTaken     bool             // the file of at was taken away, and no batch has said so
+	hasSaidEnd  bool             // at was delivered with AtEnd, so the next run won't miss its file
+	lingering   lingeringFiles
 	state       idle.State
 	hasFailed   bool // to take the file away
 }
@@ -65,8 +75,12 @@ type takenFile struct {
 	reader  connectors.Reader // nil until the first read
 	isNamed bool              // by the position
 
+	isRemoved bool             // from its folder, so only this descriptor leads to it
+	resumeAt  records.Position // where it ended when it was removed
+
 	seal     seal
 	since    time.Time // when it got its size and time
+	quietAt  time.Time // see isQuiet
 	hasGrown bool
 	isEnded  bool // it was read to its end
 }
@@ -85,8 +99,14 @@ func (s *Source) openTaking(claim connectors.Claim) (connectors.Reader, error) {
 	at.File = cmp.Or(at.File, claim.Record.Source)
 	claim.Spec, claim.Log = cmp.Or(claim.Spec, s.Spec), cmp.Or(claim.Log, slog.New(slog.DiscardHandler))
 	r := &takingReader{source: s, claim: claim, name: name, life: wait.NewLifetime(), at: at, hasPosition: !claim.Record.Position.IsZero(), awaited: -1}
+	r.hasSaidEnd, r.lingering.log = at.AtEnd, claim.Log
 	r.settled.Store(-1)
 	r.lag.Store(s.BytesAfter(name, at))
+	r.inheritFiles()
+
+	if r.isGuessing() {
+		s.guessWarning.Do(func() { claim.Log.Warn(guessWarning, logging.Surprise, logging.Event) })
+	}
 
 	return r, nil
 }
@@ -118,13 +138,16 @@ func (r *takingReader) step(ctx context.Context) (*message.Batch, error) {
 	}
 
 	r.state = idle.State{IsBusy: true}
-	if r.isTaken {
-		r.isTaken = false
+	r.reviewLingering()
+	if r.isTaken && !(r.hasSaidEnd && r.holdsRemovedFile()) {
 		return r.emptyBatch(records.Position{Record: r.at.Number() + 1, AtEnd: true, File: noFile}), nil
 	}
 
 	if r.file == nil {
-		if err := r.openFile(); err != nil {
+		if err := r.openFile(); errors.Is(err, errCorrected) {
+			r.claim.Log.Warn(r.name+" was replaced before any of its records were committed, so the new file is loaded instead", logging.Surprise, logging.Event)
+			return r.emptyBatch(records.Position{Record: r.at.Number() + replacedNumbers, AtEnd: true, File: noFile}), nil
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -134,12 +157,14 @@ func (r *takingReader) step(ctx context.Context) (*message.Batch, error) {
 	}
 
 	switch f := r.file; {
-	case !f.isNamed && !f.isAtPath():
+	case !f.isNamed && !f.isRemoved && !f.isAtPath():
 		return nil, r.closeIfChanged(errLookAgain)
 	case r.source.Now().Sub(f.since) < r.source.Config.UnchangedFor:
 		r.state.Waits = waitsForUpload
 		return nil, errWaiting
 	case r.settled.Load() < r.awaited:
+		return nil, errWaiting
+	case r.claim.Spec.ExitOnEmpty && r.mayGrowUnseen(f): // this run takes its last file after its last Read
 		return nil, errWaiting
 	}
 
@@ -155,7 +180,7 @@ func (r *takingReader) openFile() (err error) {
 
 	defer func() { closeFiles(files) }()
 
-	hasName := r.at.File != "" && r.at.File != noFile
+	hasName := r.at.File != "" && r.at.File != noFile && !r.isTaken
 	own := slices.IndexFunc(files, func(f *os.File) (isOwn bool) {
 		if hasName && err == nil {
 			isOwn, err = isFileOf(f, r.at, f.Name() != r.name)
@@ -164,11 +189,18 @@ func (r *takingReader) openFile() (err error) {
 		return isOwn
 	})
 
-	switch {
+	switch isMissing := own < 0 && hasName; {
 	case err != nil:
 		return err
-	case own < 0 && hasName && !r.at.AtEnd:
+	case isMissing && !r.at.AtEnd && len(files) > 0 && r.at.Record == 0 && commitsAtomically(r.claim.Spec):
+		return errCorrected
+	case isMissing && !r.at.AtEnd:
 		return disk.GapError(fmt.Errorf("%s was deleted or replaced before it was read to its end: the position is record %d at byte %d", r.name, r.at.Record, r.at.Offset))
+	case own < 0 && (!isMissing || len(files) > 0) && r.resumeLingering(): // a missing file may be on an empty mount
+		return nil
+	case len(files) == 0 && len(r.lingering.files) > 0:
+		r.lag.Store(0)
+		return errWaiting
 	case len(files) == 0:
 		_ = os.Remove(asideDirectory(r.name)) // a crash may have left it empty
 		r.state = idle.State{}
@@ -179,13 +211,35 @@ func (r *takingReader) openFile() (err error) {
 	next := max(own, 0)
 	r.file = &takenFile{File: files[next], path: files[next].Name(), isNamed: own >= 0, since: r.source.Now()}
 	files = slices.Delete(files, next, next+1)
+	r.lingering.forget(r.file)
 
 	return nil
 }
 
+// commitsAtomically reports whether the output has no record that the position doesn't cover.
+func commitsAtomically(spec *route.Spec) bool {
+	_, isComposed := spec.Output.Config.(route.Composed)
+	output := spec.Output.SinkCapabilities()
+
+	return !isComposed && output.Repeat == route.RepeatByTransaction && !output.Load
+}
+
 // lookAtFile updates the seal. It returns errLookAgain if the file has lost content that it had.
 func (r *takingReader) lookAtFile() error {
-	f := r.file
+	f, before := r.file, r.file.seal
+	if err := f.updateSeal(r.source.Now); err != nil || !f.isNamed || f.seal == before {
+		return err
+	}
+
+	r.at.Seal = f.seal.String()
+	if before != (seal{}) && f.seal.size > before.size {
+		r.at.AtEnd = false
+	}
+
+	return nil
+}
+
+func (f *takenFile) updateSeal(clock func() time.Time) error {
 	now, err := readSeal(f.File, f.seal)
 	if err != nil || now == f.seal {
 		return err
@@ -197,18 +251,16 @@ func (r *takingReader) lookAtFile() error {
 		}
 
 		if now.size > f.seal.size {
-			f.hasGrown, f.isEnded, r.at.AtEnd = true, false, r.at.AtEnd && !f.isNamed
+			f.hasGrown, f.isEnded = true, false
 		}
 
 		if now.size > f.seal.size || now.modified != f.seal.modified {
-			f.since = r.source.Now()
+			f.since = clock()
+			f.quietAt = f.since.Add(writerPatience)
 		}
 	}
 
-	if f.seal = now; f.isNamed {
-		r.at.Seal = now.String()
-	}
-
+	f.seal = now
 	return nil
 }
 
@@ -271,7 +323,7 @@ func (r *takingReader) readFile(ctx context.Context) (*message.Batch, error) {
 
 // openReader prepares decoding the file. Its reader counts records from the beginning of the file.
 func (r *takingReader) openReader(isTrial bool) error {
-	f, claim, at := r.file, r.claim, records.Position{}
+	f, claim, at := r.file, r.claim, r.file.resumeAt
 	if f.isNamed {
 		at = r.at
 	}
@@ -309,7 +361,7 @@ func (r *takingReader) openReader(isTrial bool) error {
 	return nil
 }
 
-// nameFile returns the batch that moves the position to the beginning of the open file.
+// nameFile returns the batch that moves the position to the first unread record of the open file.
 func (r *takingReader) nameFile(isEmpty bool) (*message.Batch, error) {
 	f := r.file
 	id, err := records.ReadIdentity(f.File, r.source.Shared, records.HeadBytes)
@@ -317,14 +369,15 @@ func (r *takingReader) nameFile(isEmpty bool) (*message.Batch, error) {
 		return nil, err
 	}
 
-	at := records.Position{File: id.String(), Seal: f.seal.String(), AtEnd: isEmpty}
+	at := f.resumeAt
+	at.File, at.Seal, at.AtEnd = id.String(), f.seal.String(), isEmpty
 	if !isEmpty {
-		if at.Base = r.at.Number() + 2; r.at.File == noFile {
+		if at.Base = r.at.Number() + 2 - at.Record; r.at.File == noFile {
 			at.Base--
 		}
 
 		_ = f.reader.Close() // it was a trial
-		f.reader, r.awaited = nil, at.Base
+		f.reader, r.awaited = nil, at.Number()
 	}
 
 	f.isNamed = true
@@ -334,7 +387,7 @@ func (r *takingReader) nameFile(isEmpty bool) (*message.Batch, error) {
 func (r *takingReader) emptyBatch(end records.Position) *message.Batch {
 	batch := message.NewBatch()
 	batch.End = end.Encode()
-	r.at, r.hasPosition = end, true
+	r.at, r.hasPosition, r.isTaken, r.hasSaidEnd = end, true, false, end.AtEnd
 
 	return batch
 }
@@ -347,7 +400,7 @@ func (r *takingReader) adopt(batch *message.Batch) error {
 	end.Base, end.Seal = r.at.Base, r.file.seal.String()
 	from.Base, from.Seal, from.AtEnd = end.Base, end.Seal, false
 	batch.From, batch.End, batch.Positions = from.Encode(), end.Encode(), &takenPositioner{end}
-	r.at, r.hasPosition, r.file.isNamed = end, true, true
+	r.at, r.hasPosition, r.hasSaidEnd, r.file.isNamed = end, true, end.AtEnd, true
 
 	for i := range batch.Len() {
 		batch.Msg(i).Ordinal += end.Base
@@ -381,23 +434,28 @@ func (r *takingReader) Waits() (begun, ended int64) {
 func (r *takingReader) IdleState() idle.State {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.state
+
+	return idle.State{IsBusy: r.state.IsBusy || r.holdsRemovedFile(), Waits: r.state.Waits}
 }
 
 // Lag implements connectors.Reader, in bytes.
 func (r *takingReader) Lag() int64 { return r.lag.Load() }
 
 func (r *takingReader) closeFile() {
-	if r.file == nil {
-		return
+	if r.file != nil {
+		r.detachFile().release(r.claim.Log)
+	}
+}
+
+// detachFile ends reading the open file, and returns it. It stays open.
+func (r *takingReader) detachFile() *takenFile {
+	f := r.file
+	if f.reader != nil {
+		_ = f.reader.Close() // it has only read
 	}
 
-	if r.file.reader != nil {
-		_ = r.file.reader.Close() // it has only read
-	}
-
-	_ = r.file.Close()
-	r.file = nil
+	r.file, f.reader, f.isNamed = nil, nil, false
+	return f
 }
 
 // Close implements connectors.Reader.
@@ -406,6 +464,8 @@ func (r *takingReader) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
+	r.leaveFiles()
 	r.closeFile()
+
 	return nil
 }

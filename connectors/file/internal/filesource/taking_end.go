@@ -14,6 +14,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -33,7 +35,7 @@ func (r *takingReader) isComplete(looksUnfinished bool) bool {
 	switch {
 	case config.CompleteFiles:
 		return true
-	case hasWriter(r.file.File):
+	case r.source.FindWriter(r.file.File, r.name) == WriterActive:
 		r.state.Waits = waitsForWriter
 		return false
 	case config.UnchangedFor > 0:
@@ -53,6 +55,8 @@ func (r *takingReader) reachEnd() (*message.Batch, error) {
 
 	switch text, isText := f.reader.(*records.Reader); {
 	case isText && text.AwaitsLineEnd() && !r.claim.Spec.ExitOnEmpty:
+		return nil, errWaiting
+	case !f.isEnded && f.isRemoved && (rest.IsBusy || !r.isQuiet(f)):
 		return nil, errWaiting
 	case !f.isEnded && f.isAtPath():
 		r.state = rest
@@ -116,6 +120,11 @@ func (r *takingReader) takeFile() error {
 		return nil
 	}
 
+	if f.isRemoved {
+		r.lingerOver()
+		return nil
+	}
+
 	if !f.isAtPath() {
 		r.closeFile() // the mount may be empty for a moment, so this doesn't count as taken
 		return nil
@@ -133,18 +142,26 @@ func (r *takingReader) takeFile() error {
 
 	defer func() { _ = os.Remove(asideDirectory(r.name)) }() // fails unless it is empty
 	isTaken, err := r.removeFile()
-	if err != nil && f.isAtPath() {
-		verb := "deleted"
-		if r.source.Config.MoveTo != "" {
-			verb = "moved"
-		}
+	verb := "deleted"
+	if config.MoveTo != "" {
+		verb = "moved"
+	}
 
+	if err != nil && f.isAtPath() {
 		return disk.ClassifyError(fmt.Errorf("file source: %s was not %s: %w", r.name, verb, err))
 	}
 
-	r.closeFile() // if it is still somewhere, the next step finds it
-	r.isTaken, r.hasFailed = isTaken && f.isNamed, false
+	if r.hasFailed = false; !isTaken {
+		r.closeFile() // if it is still somewhere, the next step finds it
+		return nil
+	}
 
+	if isEmpty {
+		r.claim.Log.Warn(fmt.Sprintf("%s was %s, but no record came from it: it had %s (if it wasn't meant to be empty, check its header and the format)",
+			r.name, verb, wording.Count(f.seal.size, "byte")), logging.Surprise, logging.Event)
+	}
+
+	r.lingerOver()
 	return nil
 }
 
