@@ -99,7 +99,8 @@ func (h *dropHistory) pauseUploads() {
 func (h *dropHistory) deliverRow() {
 	value := h.newValue()
 	h.deliveries = append(h.deliveries, &delivery{content: h.content(value), values: []string{value}, first: 1})
-	h.send(value)
+	h.awaitTick()
+	write(h, h.name, h.last().content)
 }
 
 // restartRun ends the run as a failure of its output does. The next one is on the same node.

@@ -163,11 +163,11 @@ func TestExitOnEmptyWaitsUntilAFreshFileIsQuiet(t *testing.T) {
 
 	source, looks := d.source(), 0
 	source.Now = func() time.Time {
-		if looks++; looks == 8 {
+		if looks++; looks == 5 {
 			continueWith("b\n")
 		}
 
-		return d.now.Add(time.Duration(looks) * time.Second)
+		return d.now.Add(time.Duration(looks) * 2 * time.Second)
 	}
 
 	r := d.claimFrom(source)

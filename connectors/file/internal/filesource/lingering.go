@@ -39,7 +39,7 @@ func (l *lingeringFiles) forget(next *takenFile) {
 // release closes a file, and warns if that loses data.
 func (f *takenFile) release(log *slog.Logger) {
 	if f.isRemoved && !f.isEnded {
-		log.Warn(f.Name()+" was written to after it was taken away, and not all of that is loaded (set unchanged_for, and send the file again)", logging.Loss, logging.Event)
+		log.Warn(f.Name()+" was written to after it was taken away, and not all of that is loaded (set unchanged_for, and send the missing rows again)", logging.Loss, logging.Event)
 	}
 
 	_ = f.Close() // it was only read

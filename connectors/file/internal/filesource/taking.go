@@ -31,7 +31,8 @@ const noFile = "v1:-:none:0:0"
 const replacedNumbers = 1_000_000_000
 
 // takingPoll is how often a run that exits at the end of its input looks at what it waits for.
-const takingPoll = 20 * time.Millisecond
+// Hundreds of runs may wait for writers at once, so they look less often.
+const takingPoll, writerPoll = 20 * time.Millisecond, 250 * time.Millisecond
 
 // These errors stay inside takingReader.
 var (
@@ -124,6 +125,8 @@ func (r *takingReader) Read(ctx context.Context) (*message.Batch, error) {
 			return batch, err
 		case !r.claim.Spec.ExitOnEmpty:
 			return nil, connectors.ErrEndOfInput
+		case r.IdleState().Waits == waitsForQuiet:
+			_ = wait.Sleep(ctx, writerPoll) // step returns the error
 		default:
 			_ = wait.Sleep(ctx, takingPoll) // step returns the error
 		}
@@ -165,6 +168,7 @@ func (r *takingReader) step(ctx context.Context) (*message.Batch, error) {
 	case r.settled.Load() < r.awaited:
 		return nil, errWaiting
 	case r.claim.Spec.ExitOnEmpty && r.mayGrowUnseen(f): // this run takes its last file after its last Read
+		r.state.Waits = waitsForQuiet
 		return nil, errWaiting
 	}
 
@@ -199,7 +203,10 @@ func (r *takingReader) openFile() (err error) {
 	case own < 0 && (!isMissing || len(files) > 0) && r.resumeLingering(): // a missing file may be on an empty mount
 		return nil
 	case len(files) == 0 && len(r.lingering.files) > 0:
-		r.lag.Store(0)
+		if r.lag.Store(0); slices.ContainsFunc(r.lingering.files, hasUnreadRest) {
+			r.state.Waits = waitsForNextFile
+		}
+
 		return errWaiting
 	case len(files) == 0:
 		_ = os.Remove(asideDirectory(r.name)) // a crash may have left it empty

@@ -23,10 +23,12 @@ import (
 // has no records, or ends inside a row.
 const writerPatience = 10 * time.Second
 
-// What keeps a file in its folder.
+// What a file waits for.
 const (
-	waitsForWriter  = "the file is still open for writing (if files are complete when they appear, set complete_files: true)"
-	waitsForRemoval = "the file is loaded, but cannot be deleted or moved (the log says why)"
+	waitsForWriter   = "the file is still open for writing (if files are complete when they appear, set complete_files: true)"
+	waitsForQuiet    = "the file may still be written, so it is read once it is 10 s old (if files are complete when they appear, set complete_files: true)"
+	waitsForNextFile = "the file is missing, so the rest of an earlier upload waits for it, or for the next file of this name"
+	waitsForRemoval  = "the file is loaded, but cannot be deleted or moved (the log says why)"
 )
 
 // isComplete reports whether the writer of the open file seems to have finished.
