@@ -147,7 +147,7 @@ func TestOldFileOfAnotherUserCostsNoTime(t *testing.T) {
 		if exits {
 			d.drain()
 		} else if state := d.claim().follow(); state != (idle.State{}) {
-			t.Errorf("%+v", state)
+			t.Fatalf("%+v", state)
 		}
 
 		d.wantLoaded("a")
