@@ -273,6 +273,10 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 		return guess, nil // the log has ended, or its run is ahead of its checkpoint
 	case index >= view.first:
 		return wait, nil
+	case !file.name.isPlain && slices.ContainsFunc(view.files[view.first:], file.isMadeFrom):
+		if isRedundant, err := view.isRedundant(ctx, f, file); isRedundant || err != nil {
+			return wait, err
+		}
 	}
 
 	return verdict{}, nil
