@@ -305,11 +305,21 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 		err = ctx.Err()
 	}
 
+	// The route must not have been deleted and created again since its source was asked.
+	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
+	stored := d.mirrors.partitions.Snapshot()
+	listed := make(map[string]connectors.Partition, len(found))
+	for _, partition := range found {
+		listed[d.keys.Partition(target.name, target.storedID(partition))] = partition
+	}
+
+	lister.sleepers.keepData(lister.source, stored, listed)
 	if errors.As(err, new(*idle.EmptyError)) {
 		return 0, errors.Join(err, d.markEmpty(ctx, lister))
 	}
 
 	if err != nil {
+		lister.sleepers.wakeUnread(ctx, listed, guard)
 		return 0, err
 	}
 
@@ -317,14 +327,6 @@ func (d *discovery) listPartitions(ctx context.Context, lister *lister, guard []
 		return 0, nil
 	}
 
-	listed := make(map[string]connectors.Partition, len(found))
-	for _, partition := range found {
-		listed[d.keys.Partition(target.name, target.storedID(partition))] = partition
-	}
-
-	// The route must not have been deleted and created again since its source was asked.
-	guard = append(slices.Clone(guard), lease.CreateRevisionIs(d.keys.Route(target.name), target.routeRevision))
-	stored := d.mirrors.partitions.Snapshot()
 	lister.sleepers.beginRound(lister.source, stored)
 	if err := d.savePartitions(ctx, lister, stored, listed, guard); err != nil {
 		return len(found), err

@@ -41,6 +41,8 @@ type sleepers struct {
 	partitions table[string, lease.Partition]    // by key
 	// unchecked has the partitions that slept when the lister began. Their checkpoint records may have been restored since.
 	unchecked map[string]bool
+	// unread has the partitions whose source keeps data for them, see keepData.
+	unread map[string]bool
 	// turns has the time at which each turn began. There may be up to maxTurns.
 	turns    map[string]time.Time
 	maxTurns int
@@ -205,7 +207,7 @@ func (s *sleepers) sortSleepers(route *lease.Route, asleep []string, listed map[
 		}
 
 		stamp, err := s.source.Stamp(listedPartition(partition.value))
-		hasChanged := err != nil || stamp != sleep.Stamp
+		hasChanged := err != nil || stamp != sleep.Stamp || s.unread[key]
 
 		switch {
 		case !isListed && sleep.Stamp == idle.Gone && s.maySleep && (!hasChanged || partition.value.Generation < s.target.generation):

@@ -5,6 +5,11 @@
 // It keeps only its checkpoint record, so it continues there if it is listed again.
 package idle
 
+import (
+	"iter"
+	"log/slog"
+)
+
 // Gone is the stamp of a partition whose data doesn't exist.
 const Gone = "gone"
 
@@ -18,6 +23,14 @@ type Source[P any] interface {
 	// Stamp returns a short text that changes whenever a new run might find something to do. It is ""
 	// if the partition must not sleep. Stamp is cheap, and also works after Close.
 	Stamp(partition P) (string, error)
+}
+
+// Keeper is a Source that holds on to data which may be deleted before a run reads it.
+type Keeper[P any] interface {
+	// Keep is called after each attempt to list, with the route's listed and stored partitions. Each has the stamp
+	// with which it sleeps, or "". Keep returns those that need a run, whatever the listing and their stamps say.
+	// The data is released soon after Close, unless another source has called Keep for the route by then.
+	Keep(routeUID string, partitions iter.Seq2[P, string], log *slog.Logger) (unread []P)
 }
 
 // Reader is a connectors.Reader of a Source.

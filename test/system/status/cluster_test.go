@@ -99,6 +99,8 @@ func inWorld(t *testing.T, partitions int, run func(w *world)) {
 			for name := range w.nodes {
 				w.kill(name)
 			}
+
+			time.Sleep(time.Minute) // simulated: the nodes close the logs that they kept open
 		}()
 
 		w.catalog = catalog.New(catalog.Config{Coordinator: w.store.Client(), Keys: w.keys, Cluster: "mqb", Registry: w.registry(), Env: connectors.Env{Node: "a"},
@@ -150,7 +152,7 @@ func (w *world) start(names ...string) {
 		log := slog.New(slog.DiscardHandler)
 		var err error
 		n.Node, err = cluster.NewNode(cluster.Config{Name: name, Cluster: "mqb", Coordinator: n.link, Registry: w.registry(), Log: log,
-			LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
+			Scope: &connectors.Scope{}, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
 			NewRunner: func(config actors.Config) (cluster.Runner, error) {
 				runner, err := actors.New(config)
 				n.actors.Store(runner)

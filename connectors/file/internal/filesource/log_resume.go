@@ -23,9 +23,13 @@ func (s *Source) openLog(ctx context.Context, claim connectors.Claim, path strin
 	}
 
 	log := &RotatedLog{source: s, claim: claim, path: path, at: at, isNew: claim.Record.Position.IsZero()}
+	if err := log.beginInKept(ctx); err != nil {
+		return nil, err
+	}
+
 	for ctx.Err() == nil {
 		if err := log.resume(ctx); err == nil {
-			return log, nil
+			return log.withKept(), nil
 		} else if !errors.Is(err, errMoved) {
 			return nil, err
 		}
@@ -78,6 +82,10 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 
 	view, err := l.view(ctx)
 	if err != nil {
+		return err
+	}
+
+	if isOpen, err := l.openKept(ctx, view); isOpen || err != nil {
 		return err
 	}
 

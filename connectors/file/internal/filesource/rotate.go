@@ -44,6 +44,8 @@ type RotatedLog struct {
 	waiting   idle.State // while there is no current file
 	guessedAt time.Time  // see hasPatience
 
+	reopened *records.Reader // the last one of a kept file
+
 	mu      sync.Mutex      // guards the fields below: only Read changes them, but Lag and Close use them
 	current *records.Reader // nil while there is no file to read
 	closed  bool
@@ -211,14 +213,19 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 		return nil, err
 	}
 
+	kept, err := l.nextKept(ctx, view)
+	if err != nil {
+		return nil, err
+	}
+
 	var next *os.File
 	var index int
 	l.isBusy = view.own >= 0 || view.live != nil
-	if view.own >= 0 {
+	if kept == nil && view.own >= 0 {
 		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)
 		}
-	} else if !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
+	} else if kept == nil && !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
 		return nil, connectors.ErrEndOfInput
 	}
 

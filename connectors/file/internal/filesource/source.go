@@ -37,7 +37,7 @@ const attrPath = "path"
 // partitions are stored as JSON, which cannot hold such a path.
 const attrEscaped = "path_escaped"
 
-// Source lists and opens the files of one input. It keeps no file open.
+// Source lists and opens the files of one input. Only Keep leaves files open.
 type Source struct {
 	*records.Input
 	node     string      // this node's name
@@ -48,6 +48,7 @@ type Source struct {
 	listings listings
 	patience time.Duration // see RotatedLog.hasPatience
 	isNested bool          // in another input
+	keeper   keeper
 
 	// Now is time.Now, except in tests.
 	Now func() time.Time
@@ -61,6 +62,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 	}
 
 	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now}
+	s.keeper.routes = keptRoutes.In(site.Env.Scope)
 	s.listings.maxRest, s.patience = maxListingRest, defaultPatience
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
@@ -293,8 +295,6 @@ func (s *Source) Check(ctx context.Context) error {
 
 	return nil
 }
-
-func (s *Source) Close() error { return nil }
 
 // DeletedFile is the reader of a file that was deleted after it was read to its end.
 type DeletedFile struct{}

@@ -1,0 +1,239 @@
+package filesource
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records"
+)
+
+// keepTime is how long a file stays open after it has left its path. A deleted file takes up disk space until then,
+// so an output that is down must not prolong this.
+const keepTime = 5 * time.Minute
+
+// keptCount counts the descriptors of all keptFiles, since their limit is that of the process.
+var keptCount atomic.Int64
+
+func openFileLimit() int64 {
+	var limit unix.Rlimit
+	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // without a limit, nothing is kept
+	return int64(min(limit.Cur, 1<<30))            // #nosec G115 -- it is small enough
+}
+
+// fileState changes with each write to a file.
+type fileState struct {
+	inode          uint64
+	size, modified int64
+}
+
+// stateFormat is also how a stamp begins.
+const stateFormat = "%x:%x:%x"
+
+func (s fileState) String() string { return fmt.Sprintf(stateFormat, s.inode, s.size, s.modified) }
+
+// parseState returns the zero state for a stamp that has no file.
+func parseState(stamp string) (state fileState) {
+	if strings.Contains(stamp, ":") {
+		_, _ = fmt.Sscanf(stamp, stateFormat, &state.inode, &state.size, &state.modified)
+	}
+
+	return state
+}
+
+// keptFile is a file that was seen at a path.
+type keptFile struct {
+	fileState
+	committed fileState // the last state of which no run needs anything
+	file      *os.File  // nil after keepTime: the rest is then the evidence of a gap
+	born      int64
+	leftAt    time.Time        // zero while it is at its path
+	id        records.Identity // since it has left
+	isDeleted bool
+	isPassed  bool // a run has dealt with it since it left
+}
+
+func (f *keptFile) hasLeft() bool  { return !f.leftAt.IsZero() }
+func (f *keptFile) isUnread() bool { return f.size > 0 && f.fileState != f.committed }
+
+func (f *keptFile) close() {
+	if f.file != nil {
+		_ = f.file.Close() // it was only read
+		f.file = nil
+		keptCount.Add(-1)
+	}
+}
+
+// keptPath has the files that were seen at a path, oldest first.
+type keptPath struct {
+	path string
+
+	mu       sync.Mutex
+	files    []*keptFile
+	stamp    string // with which the partition slept at the last review
+	slept    fileState
+	grown    string // see attrGrown
+	isClosed bool
+}
+
+// refresh opens a new file at the path, and updates the others. It needs k.mu.
+func (k *keptPath) refresh(s *Source) (lacksRoom bool) {
+	var live unix.Stat_t
+	err := unix.Stat(k.path, &live)
+	if err != nil && !isMissing(err) || k.isClosed {
+		return false // the run reports an error
+	}
+
+	isNew := err == nil
+	for _, f := range k.files {
+		var info unix.Stat_t
+		if f.file == nil || unix.Fstat(int(f.file.Fd()), &info) != nil {
+			f.close() // a network file system has dropped it
+		} else {
+			f.fileState, f.isDeleted = fileState{info.Ino, info.Size, info.Mtim.Nano()}, info.Nlink == 0
+		}
+
+		switch {
+		case err == nil && f.file != nil && info.Ino == live.Ino && info.Dev == live.Dev:
+			f.leftAt, f.isPassed, isNew = time.Time{}, false, false
+		case !f.hasLeft():
+			if f.leftAt = time.Now(); f.file != nil {
+				f.id, _ = records.ReadIdentity(f.file, s.Shared, records.HeadBytes) // without it, no rotated file stands in for this one
+			}
+		}
+	}
+
+	return isNew && !k.add(s)
+}
+
+// add opens the file at the path. It reports whether the limit of open files has allowed that.
+func (k *keptPath) add(s *Source) bool {
+	if keptCount.Load() >= openFileLimit()/4 {
+		return false
+	}
+
+	file, err := disk.OpenRegular(s.Spec.Access, k.path)
+	if err != nil {
+		return true // the run reports it
+	}
+
+	var info unix.Stat_t
+	_ = unix.Fstat(int(file.Fd()), &info) // the next refresh notices an error
+	added := &keptFile{fileState: fileState{info.Ino, info.Size, info.Mtim.Nano()}, file: file, born: birthTime(file)}
+	keptCount.Add(1)
+
+	// A file may return after keepTime, as with a mount.
+	k.files = slices.DeleteFunc(k.files, func(f *keptFile) bool { return f.file == nil && f.inode == added.inode && f.born == added.born })
+	k.files = append(k.files, added)
+	return true
+}
+
+// pathState is the result of a review.
+type pathState struct {
+	hasUnread bool // an open file that has left the path
+	lacksRoom bool
+	grown     string
+}
+
+// review closes the files that no run needs. stamp is the one with which the partition sleeps, or "".
+func (k *keptPath) review(s *Source, stamp string) (state pathState) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if state.lacksRoom = k.refresh(s); stamp != k.stamp {
+		if k.stamp, k.slept = stamp, parseState(stamp); stamp != "" {
+			k.grown = ""
+		}
+	}
+
+	k.files = slices.DeleteFunc(k.files, func(f *keptFile) bool {
+		if f.fileState == k.slept || s.Shared && f.hasLeft() && k.wasSeenElsewhere() {
+			f.committed = f.fileState
+		} else if s.Shared && f.inode == k.slept.inode && f.size != k.slept.size {
+			k.grown = f.String()
+		}
+
+		if f.hasLeft() && (f.isDeleted && !f.isUnread() || time.Since(f.leftAt) > keepTime) {
+			f.close()
+		}
+
+		state.hasUnread = state.hasUnread || f.hasLeft() && f.isUnread() && f.file != nil
+		return f.file == nil && !f.isUnread()
+	})
+
+	state.grown = k.grown
+	return state
+}
+
+// wasSeenElsewhere reports whether the partition has gone to sleep with the path as it is now. Runs on other nodes can't
+// say in another way that they have finished a file.
+func (k *keptPath) wasSeenElsewhere() bool {
+	stamp, err := stampFile(k.path)
+	return err == nil && stamp == k.stamp
+}
+
+func (k *keptPath) close() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	for _, f := range k.files {
+		f.close()
+	}
+
+	k.files, k.isClosed = nil, true
+}
+
+// seenFile is a keptFile at one moment. Its descriptor may only be used through the original.
+type seenFile struct {
+	keptFile
+	original *keptFile
+	at       *keptPath
+}
+
+// look returns the files as they are now. A nil path has none.
+func (k *keptPath) look(s *Source) (files []seenFile) {
+	if k == nil {
+		return nil
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	k.refresh(s)
+	for _, f := range k.files {
+		files = append(files, seenFile{*f, f, k})
+	}
+
+	return files
+}
+
+// open returns another descriptor of the file, or nil if it has been closed. Its name keeps the extension.
+func (f *seenFile) open() (*os.File, error) {
+	f.at.mu.Lock()
+	defer f.at.mu.Unlock()
+	if f.original.file == nil {
+		return nil, nil
+	}
+
+	fd, err := unix.FcntlInt(f.original.file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, fmt.Errorf("file source: open the former %s: %w", f.at.path, err)
+	}
+
+	return os.NewFile(uintptr(fd), filepath.Join(filepath.Dir(f.at.path), "(former) "+filepath.Base(f.at.path))), nil // #nosec G115 -- it isn't negative
+}
+
+// commit records that no run needs what the file had when it was seen.
+func (f *seenFile) commit() {
+	f.at.mu.Lock()
+	defer f.at.mu.Unlock()
+	f.original.committed, f.original.isPassed = f.fileState, f.hasLeft()
+}

@@ -1,0 +1,279 @@
+package filesource
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/message"
+)
+
+// keptFiles returns the files that this node has seen at the log's path, and the index of the position's file, or -1.
+func (l *RotatedLog) keptFiles() (files []seenFile, own int) {
+	files = l.source.findKept(l.claim.RouteUID, l.path).look(l.source)
+	return files, l.indexOfOwn(files)
+}
+
+func (l *RotatedLog) indexOfOwn(files []seenFile) int {
+	for i, f := range slices.Backward(files) {
+		if l.hasInode(f.inode) && (f.born == l.at.Log.Born || f.born == 0 || l.at.Log.Born == 0) {
+			return i
+		}
+	}
+
+	return -1
+}
+
+func (l *RotatedLog) hasInode(inode uint64) bool {
+	return strings.Split(l.at.id.String(), ":")[2] == strconv.FormatUint(inode, 10)
+}
+
+func (l *RotatedLog) unreadGap() error {
+	return disk.GapError(fmt.Errorf("%s was deleted before it was read to its end, or moved to another folder: the position is record %d", l.path, l.at.Record))
+}
+
+// beginInKept lets a new partition begin in a file that was deleted and replaced before its first run.
+func (l *RotatedLog) beginInKept(ctx context.Context) error {
+	files, own := l.keptFiles()
+	if !l.isNew || l.claim.Rewound || own < 0 && l.at.hasFile() {
+		return nil
+	}
+
+	for i, f := range files {
+		if f.isDeleted && f.isUnread() && (own < 0 || i < own) {
+			isOurs, err := l.mayRead(ctx, &f)
+			if isOurs {
+				l.at.id = f.id
+			}
+
+			return err
+		}
+	}
+
+	return nil
+}
+
+// openKept continues in a file that has left the path, and isn't among the rotated ones. It reports whether there is one.
+func (l *RotatedLog) openKept(ctx context.Context, view *logView) (bool, error) {
+	isEmpty := l.at.id.HeadLen == 0
+	if !l.wasFinished && (view.own >= 0 || isEmpty && view.firstAfter(l.at.Log.Modified) >= 0) {
+		return false, nil
+	}
+
+	switch files, own := l.keptFiles(); {
+	case l.wasFinished:
+	case own >= 0 && !files[own].hasLeft():
+		return false, nil
+	case own >= 0 && files[own].size > 0:
+		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
+			return isOpen, err
+		}
+	case l.hasMissed(parseState(l.claim.Partition.Attributes[attrGrown])):
+		if file, err := l.findOwn(view); file != nil || err != nil {
+			return false, err
+		}
+
+		return false, l.unreadGap()
+	}
+
+	if !l.at.AtEnd {
+		return false, nil
+	}
+
+	return l.openNextKept(ctx, view)
+}
+
+// hasMissed reports whether the position's file, in a state, has more than was read.
+func (l *RotatedLog) hasMissed(state fileState) bool {
+	return l.hasInode(state.inode) && state.modified > l.at.Log.Modified
+}
+
+func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, error) {
+	if l.isNew {
+		if isOurs, err := l.mayRead(ctx, own); !isOurs {
+			return false, err
+		}
+	}
+
+	f, err := own.open()
+	if f == nil {
+		if err == nil && own.isUnread() && l.hasMissed(own.fileState) {
+			err = l.unreadGap()
+		}
+
+		return false, err
+	}
+
+	if err := records.VerifyIdentity(f, l.at.id, l.source.Shared); err != nil {
+		f.Close()
+		return false, err
+	}
+
+	return true, l.reopen(f, l.at.Position)
+}
+
+func (l *RotatedLog) reopen(f *os.File, at records.Position) error {
+	err := l.openAt(f, at, nil, 0)
+	l.reopened = l.current
+	return err
+}
+
+func (l *RotatedLog) openNextKept(ctx context.Context, view *logView) (bool, error) {
+	next, err := l.nextKept(ctx, view)
+	if next == nil {
+		return false, err
+	}
+
+	if view.own < 0 {
+		if err := l.checkNothingMissed(view); err != nil {
+			return false, err
+		}
+	}
+
+	// If a whole folder is away, it may have rotated files that come first.
+	if !next.isDeleted && view.live == nil {
+		return false, l.unreadGap()
+	}
+
+	f, err := next.open()
+	if f == nil {
+		return false, errors.Join(l.unreadGap(), err)
+	}
+
+	if l.source.isCopy(f, l.at.id) { // it may be the finished file after an edit
+		f.Close()
+		return false, l.unreadGap()
+	}
+
+	return true, l.reopen(f, startAfter(l.at.Position))
+}
+
+// nextKept returns the file that follows that of the position, if it has left the path and isn't among the rotated ones.
+func (l *RotatedLog) nextKept(ctx context.Context, view *logView) (*seenFile, error) {
+	files, own := l.keptFiles()
+	for _, f := range files[own+1:] {
+		if !f.hasLeft() || !f.isUnread() || f.isPassed || own < 0 && f.modified <= l.at.Log.Modified {
+			continue
+		}
+
+		isEarlier := func(file logFile) bool { return file.info.Size() > 0 && file.modified() < f.modified }
+		if view.own >= 0 && slices.ContainsFunc(view.files[view.own+1:], isEarlier) {
+			return nil, nil
+		}
+
+		if rotated, err := l.source.findFile(slices.Concat(view.files, view.others), logPosition{id: f.id}); err != nil {
+			return nil, err
+		} else if rotated != nil {
+			continue
+		}
+
+		if isOurs, err := l.mayRead(ctx, &f); isOurs || err != nil {
+			return &f, err
+		}
+	}
+
+	return nil, nil
+}
+
+// mayRead is mayBegin for a file that has left the path. With a name such as app-1.log, it may be another partition's.
+func (l *RotatedLog) mayRead(ctx context.Context, f *seenFile) (bool, error) {
+	for _, name := range parseRotated(filepath.Base(l.path)) {
+		at, err := l.positionOf(ctx, filepath.Join(filepath.Dir(l.path), name.log()))
+		if err != nil || at.hasFile() || name.isTemporary || !name.isPlain || !f.isDeleted {
+			return false, err
+		}
+	}
+
+	return true, nil
+}
+
+// keptLog tells the kept files of a log when they are no longer needed. That is only after a commit, since the
+// next run must find what this one has read but not delivered.
+type keptLog struct {
+	*RotatedLog
+	end message.Position // of the last batch
+
+	mu      sync.Mutex
+	settled message.Position
+	pending map[*keptFile]readFile
+}
+
+// readFile is a file whose records end at a position.
+type readFile struct {
+	seenFile
+	end message.Position
+}
+
+func (l *RotatedLog) withKept() connectors.Reader {
+	if !l.source.followsLogs() || l.claim.RouteUID == "" {
+		return l
+	}
+
+	return &keptLog{RotatedLog: l, pending: map[*keptFile]readFile{}}
+}
+
+// Unwrap is for connectors.As.
+func (l *keptLog) Unwrap() connectors.Reader { return l.RotatedLog }
+
+// Read implements connectors.Reader.
+func (l *keptLog) Read(ctx context.Context) (*message.Batch, error) {
+	files, _ := l.keptFiles()
+	if slices.ContainsFunc(files, func(f seenFile) bool { return f.isUnread() }) {
+		l.stamp = "" // the path looks the same after a file has come and gone
+	}
+
+	batch, err := l.RotatedLog.Read(ctx)
+	switch state := l.IdleState(); {
+	case err == nil:
+		l.end = batch.End
+		l.noteRead(files[:max(l.indexOfOwn(files), 0)])
+	case !errors.Is(err, connectors.ErrEndOfInput), state.IsBusy && state.Waits != "":
+	case state.Waits != "" && l.current == l.reopened:
+		return nil, l.unreadGap() // its last record is incomplete
+	default:
+		l.noteRead(files)
+	}
+
+	return batch, err
+}
+
+func (l *keptLog) noteRead(files []seenFile) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	for _, f := range files {
+		if before, ok := l.pending[f.original]; !ok || before.fileState != f.fileState {
+			l.pending[f.original] = readFile{f, l.end}
+		}
+	}
+
+	l.commitSettled()
+}
+
+// Settle implements connectors.Reader.
+func (l *keptLog) Settle(ctx context.Context, position message.Position) error {
+	l.mu.Lock()
+	l.settled = position
+	l.commitSettled()
+	l.mu.Unlock()
+
+	return l.RotatedLog.Settle(ctx, position)
+}
+
+func (l *keptLog) commitSettled() {
+	for key, f := range l.pending {
+		if l.settled.Compare(f.end) >= 0 {
+			f.commit()
+			delete(l.pending, key)
+		}
+	}
+}
