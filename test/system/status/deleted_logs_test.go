@@ -195,8 +195,8 @@ func TestLastLinesOnSharedStorageArriveOrAreAGap(t *testing.T) {
 
 func TestRouteThatEndsClosesItsLogs(t *testing.T) {
 	for name, end := range map[string]func(f *folder){
-		"deleted":  func(f *folder) { f.must(f.catalog.Delete(f.t.Context(), "r")) },
-		"disabled": func(f *folder) { f.applyFiles("", ", enabled: false") },
+		"deleted": func(f *folder) { f.must(f.catalog.Delete(f.t.Context(), "r")) },
+		"paused":  func(f *folder) { f.must(f.catalog.Pause(f.t.Context(), "r")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFolder(t, func(f *folder) {

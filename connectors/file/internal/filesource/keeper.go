@@ -67,7 +67,7 @@ func (s *Source) Keep(routeUID string, partitions iter.Seq2[connectors.Partition
 			route.paths.Store(path, kept)
 		}
 
-		state := kept.(*keptPath).review(s, stamp)
+		state := kept.(*keptPath).review(s, stamp, partition.Attributes[attrGrown])
 		if state.lacksRoom {
 			unkept++
 		}
@@ -77,7 +77,7 @@ func (s *Source) Keep(routeUID string, partitions iter.Seq2[connectors.Partition
 			partition.Attributes[attrGrown] = state.grown
 		}
 
-		if state.hasUnread || state.grown != "" {
+		if (state.hasUnread || state.grown != "") && (s.glob == "" || s.partitionAt(path) != "") {
 			unread = append(unread, partition)
 		}
 	}

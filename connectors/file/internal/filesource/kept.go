@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
 )
 
 // keepTime is how long a file stays open after it has left its path. A deleted file takes up disk space until then,
@@ -78,9 +79,8 @@ type keptPath struct {
 
 	mu       sync.Mutex
 	files    []*keptFile
-	stamp    string // with which the partition slept at the last review
-	slept    fileState
-	grown    string // see attrGrown
+	stamp    string    // with which the partition slept at the last review
+	slept    fileState // of stamp
 	isClosed bool
 }
 
@@ -143,22 +143,27 @@ type pathState struct {
 	grown     string
 }
 
-// review closes the files that no run needs. stamp is the one with which the partition sleeps, or "".
-func (k *keptPath) review(s *Source, stamp string) (state pathState) {
+// review closes the files that no run needs. stamp is the one with which the partition sleeps, or "", and
+// grown is its attrGrown.
+func (k *keptPath) review(s *Source, stamp, grown string) (state pathState) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
 	if state.lacksRoom = k.refresh(s); stamp != k.stamp {
-		if k.stamp, k.slept = stamp, parseState(stamp); stamp != "" {
-			k.grown = ""
-		}
+		k.stamp, k.slept = stamp, parseState(stamp)
+	}
+
+	// A listing would remove the attribute from a partition that is awake, and so end its gap.
+	if stamp == "" && grown != "" && !k.hasStamp(idle.Gone) {
+		state.grown = grown
 	}
 
 	k.files = slices.DeleteFunc(k.files, func(f *keptFile) bool {
-		if f.fileState == k.slept || s.Shared && f.hasLeft() && k.wasSeenElsewhere() {
+		// A run on another node shows that it has finished a file only by sleeping with the path as it is now.
+		if f.fileState == k.slept || s.Shared && f.hasLeft() && k.hasStamp(stamp) {
 			f.committed = f.fileState
 		} else if s.Shared && f.inode == k.slept.inode && f.size != k.slept.size {
-			k.grown = f.String()
+			state.grown = f.String()
 		}
 
 		if f.hasLeft() && (f.isDeleted && !f.isUnread() || time.Since(f.leftAt) > keepTime) {
@@ -169,15 +174,12 @@ func (k *keptPath) review(s *Source, stamp string) (state pathState) {
 		return f.file == nil && !f.isUnread()
 	})
 
-	state.grown = k.grown
 	return state
 }
 
-// wasSeenElsewhere reports whether the partition has gone to sleep with the path as it is now. Runs on other nodes can't
-// say in another way that they have finished a file.
-func (k *keptPath) wasSeenElsewhere() bool {
-	stamp, err := stampFile(k.path)
-	return err == nil && stamp == k.stamp
+func (k *keptPath) hasStamp(stamp string) bool {
+	now, err := stampFile(k.path)
+	return err == nil && now == stamp
 }
 
 func (k *keptPath) close() {
