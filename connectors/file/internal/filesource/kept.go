@@ -36,6 +36,10 @@ type fileState struct {
 	size, modified int64
 }
 
+func stateOf(info *unix.Stat_t) fileState { return fileState{info.Ino, info.Size, info.Mtim.Nano()} }
+
+func deviceOf(info *unix.Stat_t) uint64 { return uint64(info.Dev) } //nolint:unconvert,gosec // its type depends on the system
+
 // stateFormat is also how a stamp begins.
 const stateFormat = "%x:%x:%x"
 
@@ -55,6 +59,7 @@ type keptFile struct {
 	fileState
 	committed fileState // the last state of which no run needs anything
 	file      *os.File  // nil after keepTime: the rest is then the evidence of a gap
+	device    uint64
 	born      int64
 	leftAt    time.Time        // zero while it is at its path
 	id        records.Identity // since it has left
@@ -64,6 +69,22 @@ type keptFile struct {
 
 func (f *keptFile) hasLeft() bool  { return !f.leftAt.IsZero() }
 func (f *keptFile) isUnread() bool { return f.size > 0 && f.fileState != f.committed }
+
+// refreshAway updates a file that isn't at its path.
+func (f *keptFile) refreshAway(s *Source) {
+	if !f.hasLeft() {
+		f.leftAt = time.Now()
+	}
+
+	var info unix.Stat_t
+	if f.file == nil || unix.Fstat(int(f.file.Fd()), &info) != nil {
+		f.close() // a network file system has dropped it
+		return
+	}
+
+	f.fileState, f.isDeleted = stateOf(&info), info.Nlink == 0
+	f.id, _ = records.ReadIdentity(f.file, s.Shared, records.HeadBytes) // without it, no rotated file stands in for this one
+}
 
 func (f *keptFile) close() {
 	if f.file != nil {
@@ -94,20 +115,11 @@ func (k *keptPath) refresh(s *Source) (lacksRoom bool) {
 
 	isNew := err == nil
 	for _, f := range k.files {
-		var info unix.Stat_t
-		if f.file == nil || unix.Fstat(int(f.file.Fd()), &info) != nil {
-			f.close() // a network file system has dropped it
+		if err == nil && f.file != nil && f.inode == live.Ino && f.device == deviceOf(&live) {
+			f.fileState, f.leftAt, isNew = stateOf(&live), time.Time{}, false
+			f.isPassed, f.isDeleted = false, false
 		} else {
-			f.fileState, f.isDeleted = fileState{info.Ino, info.Size, info.Mtim.Nano()}, info.Nlink == 0
-		}
-
-		switch {
-		case err == nil && f.file != nil && info.Ino == live.Ino && info.Dev == live.Dev:
-			f.leftAt, f.isPassed, isNew = time.Time{}, false, false
-		case !f.hasLeft():
-			if f.leftAt = time.Now(); f.file != nil {
-				f.id, _ = records.ReadIdentity(f.file, s.Shared, records.HeadBytes) // without it, no rotated file stands in for this one
-			}
+			f.refreshAway(s)
 		}
 	}
 
@@ -127,7 +139,7 @@ func (k *keptPath) add(s *Source) bool {
 
 	var info unix.Stat_t
 	_ = unix.Fstat(int(file.Fd()), &info) // the next refresh notices an error
-	added := &keptFile{fileState: fileState{info.Ino, info.Size, info.Mtim.Nano()}, file: file, born: birthTime(file)}
+	added := &keptFile{fileState: stateOf(&info), device: deviceOf(&info), file: file, born: birthTime(file)}
 	keptCount.Add(1)
 
 	// A file may return after keepTime, as with a mount.
