@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -121,6 +122,10 @@ func newHistory(t *testing.T, seed int) *history {
 
 	t.Cleanup(func() {
 		h.killAll()
+		if release := h.source.keeper.release; release != nil {
+			release()
+		}
+
 		if t.Failed() {
 			t.Log(strings.Join(h.notes, "\n"))
 		}
@@ -253,7 +258,7 @@ func (h *history) settle() {
 
 func (h *history) list() {
 	listed, err := h.source.Partitions(h.Context())
-	if err != nil {
+	if listed = h.keep(listed); err != nil {
 		return
 	}
 
@@ -275,6 +280,30 @@ func (h *history) list() {
 	}
 
 	h.wasListed = h.wasListed || len(listed) > 0
+}
+
+// keep does what a lister does with an idle.Keeper.
+func (h *history) keep(listed []connectors.Partition) []connectors.Partition {
+	unread := h.source.Keep(h.dir, func(yield func(connectors.Partition, string) bool) {
+		for _, p := range h.partitions {
+			_ = p.isRetired || yield(p.Partition, p.sleepsAt)
+		}
+
+		for _, partition := range listed {
+			if p := h.partitions[partition.ID]; p == nil || p.isRetired {
+				yield(partition, "")
+			}
+		}
+	}, slog.New(slog.DiscardHandler))
+
+	for _, partition := range unread {
+		if p := h.partitions[partition.ID]; p != nil {
+			h.note("%s has unread files", p.ID)
+			p.sleepsAt = ""
+		}
+	}
+
+	return append(listed, unread...)
 }
 
 // killAll is a restart after a change of the route, which also wakes the sleepers.
@@ -369,7 +398,7 @@ func (h *history) open(p *simulatedPartition) error {
 	h.noteClaim(p)
 	h.freeze()
 	p.reader, err = h.source.Open(h.Context(), connectors.Claim{
-		Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
+		RouteUID: h.dir, Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
 		RecordOf: func(_ context.Context, id string) (record checkpoint.Record, _ error) {
 			if other := h.partitions[id]; other != nil {
 				record = other.record
@@ -399,5 +428,6 @@ func (h *history) commit(p *simulatedPartition) {
 	}
 
 	h.note("%s commits %s", p.ID, p.end.Token)
+	must(h, p.reader.Settle(h.Context(), p.end))
 	p.record.Position, p.pending, p.end = p.end, nil, message.Position{}
 }

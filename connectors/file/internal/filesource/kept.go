@@ -61,10 +61,13 @@ type keptFile struct {
 	file      *os.File  // nil after keepTime: the rest is then the evidence of a gap
 	device    uint64
 	born      int64
+	folder    [2]uint64        // see folderOf
 	leftAt    time.Time        // zero while it is at its path
 	id        records.Identity // since it has left
 	isDeleted bool
-	isPassed  bool // a run has dealt with it since it left
+	// wasRenamed means that it may have had another name, since its last change before it was opened wasn't a write.
+	wasRenamed bool
+	isPassed   bool // a run has dealt with it since it left
 }
 
 func (f *keptFile) hasLeft() bool  { return !f.leftAt.IsZero() }
@@ -140,6 +143,7 @@ func (k *keptPath) add(s *Source) bool {
 	var info unix.Stat_t
 	_ = unix.Fstat(int(file.Fd()), &info) // the next refresh notices an error
 	added := &keptFile{fileState: stateOf(&info), device: deviceOf(&info), file: file, born: birthTime(file)}
+	added.wasRenamed, added.folder = info.Ctim != info.Mtim, folderOf(k.path)
 	keptCount.Add(1)
 
 	// A file may return after keepTime, as with a mount.
@@ -243,6 +247,19 @@ func (f *seenFile) open() (*os.File, error) {
 	}
 
 	return os.NewFile(uintptr(fd), filepath.Join(filepath.Dir(f.at.path), "(former) "+filepath.Base(f.at.path))), nil // #nosec G115 -- it isn't negative
+}
+
+// folderOf returns the device and the inode of the folder of a path, or zeros.
+func folderOf(path string) [2]uint64 {
+	var info unix.Stat_t
+	_ = unix.Stat(filepath.Dir(path), &info)
+	return [2]uint64{deviceOf(&info), info.Ino}
+}
+
+// isFolderAway reports whether another folder, such as an empty mount, hides the one that had the file.
+func (f *seenFile) isFolderAway() bool {
+	now := folderOf(f.at.path)
+	return now != f.folder && now != [2]uint64{}
 }
 
 // commit records that no run needs what the file had when it was seen.

@@ -49,7 +49,11 @@ func (l *RotatedLog) beginInKept(ctx context.Context) error {
 	}
 
 	for i, f := range files {
-		if f.isDeleted && f.isUnread() && (own < 0 || i < own) {
+		if f.isDeleted && f.isUnread() && (own < 0 || i < own) && !f.isFolderAway() {
+			if _, rotated, err := l.source.listLog(l.path); err != nil || len(rotated) > 0 {
+				return nil // the file may have been compressed, so the claim decides
+			}
+
 			isOurs, err := l.mayRead(ctx, &f)
 			if isOurs {
 				l.at.id = f.id
@@ -69,20 +73,24 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView) (bool, error) 
 		return false, nil
 	}
 
-	switch files, own := l.keptFiles(); {
-	case l.wasFinished:
-	case own >= 0 && !files[own].hasLeft():
+	files, own := l.keptFiles()
+	if own >= 0 && !files[own].hasLeft() {
 		return false, nil
-	case own >= 0 && files[own].size > 0:
-		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
-			return isOpen, err
-		}
-	case l.hasMissed(parseState(l.claim.Partition.Attributes[attrGrown])):
+	}
+
+	isKept := own >= 0 && files[own].size > 0 && (!l.at.AtEnd || files[own].isUnread() && files[own].size != l.at.Offset)
+	if !l.wasFinished && (isKept || own < 0 && l.hasMissed(parseState(l.claim.Partition.Attributes[attrGrown]))) {
 		if file, err := l.findOwn(view); file != nil || err != nil {
 			return false, err
 		}
 
-		return false, l.unreadGap()
+		if !isKept {
+			return false, l.unreadGap()
+		}
+
+		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
+			return isOpen, err
+		}
 	}
 
 	if !l.at.AtEnd {
@@ -98,7 +106,8 @@ func (l *RotatedLog) hasMissed(state fileState) bool {
 }
 
 func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, error) {
-	if l.isNew {
+	// A file that has grown after its end isn't a rotated one, whatever its name.
+	if hasGrown := l.at.Offset > 0 && l.at.AtEnd && l.hasMissed(own.fileState); !hasGrown {
 		if isOurs, err := l.mayRead(ctx, own); !isOurs {
 			return false, err
 		}
@@ -140,7 +149,7 @@ func (l *RotatedLog) openNextKept(ctx context.Context, view *logView) (bool, err
 	}
 
 	// If a whole folder is away, it may have rotated files that come first.
-	if !next.isDeleted && view.live == nil {
+	if view.live == nil && (!next.isDeleted || next.isFolderAway()) {
 		return false, l.unreadGap()
 	}
 
@@ -161,7 +170,8 @@ func (l *RotatedLog) openNextKept(ctx context.Context, view *logView) (bool, err
 func (l *RotatedLog) nextKept(ctx context.Context, view *logView) (*seenFile, error) {
 	files, own := l.keptFiles()
 	for _, f := range files[own+1:] {
-		if !f.hasLeft() || !f.isUnread() || f.isPassed || own < 0 && f.modified <= l.at.Log.Modified {
+		isOlder := own < 0 && (f.modified <= l.at.Log.Modified || f.born < l.at.Log.Born)
+		if !f.hasLeft() || !f.isUnread() || f.isPassed || isOlder {
 			continue
 		}
 
@@ -187,8 +197,9 @@ func (l *RotatedLog) nextKept(ctx context.Context, view *logView) (*seenFile, er
 // mayRead is mayBegin for a file that has left the path. With a name such as app-1.log, it may be another partition's.
 func (l *RotatedLog) mayRead(ctx context.Context, f *seenFile) (bool, error) {
 	for _, name := range parseRotated(filepath.Base(l.path)) {
-		at, err := l.positionOf(ctx, filepath.Join(filepath.Dir(l.path), name.log()))
-		if err != nil || at.hasFile() || name.isTemporary || !name.isPlain || !f.isDeleted {
+		log := filepath.Join(filepath.Dir(l.path), name.log())
+		at, err := l.positionOf(ctx, log)
+		if err != nil || at.hasFile() || l.source.findKept(l.claim.RouteUID, log) != nil || name.isTemporary || !name.isPlain || !f.isDeleted || f.wasRenamed || f.isFolderAway() {
 			return false, err
 		}
 	}
@@ -237,7 +248,7 @@ func (l *keptLog) Read(ctx context.Context) (*message.Batch, error) {
 		l.end = batch.End
 		l.noteRead(files[:max(l.indexOfOwn(files), 0)])
 	case !errors.Is(err, connectors.ErrEndOfInput), state.IsBusy && state.Waits != "":
-	case state.Waits != "" && l.current == l.reopened:
+	case state.Waits != "" && l.current == l.reopened && !l.isAtPath():
 		return nil, l.unreadGap() // its last record is incomplete
 	default:
 		l.noteRead(files)
