@@ -50,6 +50,10 @@ func (f scriptedFolder) expect(want map[string]int64) {
 	f.Helper()
 	f.settle()
 	f.killAll()
+	if release := f.source.keeper.release; release != nil {
+		release()
+	}
+
 	for id, p := range f.partitions {
 		got, _ := p.record.Position.Number()
 		if errors.Is(p.err, connectors.ErrGap) {
