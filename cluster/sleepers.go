@@ -43,6 +43,8 @@ type sleepers struct {
 	unchecked map[string]bool
 	// hidden has the partitions that this round's listing couldn't see.
 	hidden map[string]connectors.Partition
+	// unread has the partitions whose source keeps data for them, see keepData.
+	unread map[string]bool
 	// turns has the time at which each turn began. There may be up to maxTurns.
 	turns    map[string]time.Time
 	maxTurns int
@@ -207,7 +209,7 @@ func (s *sleepers) sortSleepers(route *lease.Route, asleep []string, listed map[
 		}
 
 		stamp, err := s.source.Stamp(listedPartition(partition.value))
-		hasChanged := err != nil || stamp != sleep.Stamp
+		hasChanged := err != nil || stamp != sleep.Stamp || s.unread[key]
 		if _, isHidden := s.hidden[key]; isHidden && err != nil {
 			hasChanged = false // a run would only repeat the error of the listing
 		}

@@ -48,21 +48,31 @@ func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
 		err = l.checkIsAnother(ctx, f)
 	}
 
-	isReplaced := l.at.Offset > 0 && !l.wasRotatedAway(view)
-	if isOurs && err == nil && isReplaced && fileconfig.FailsOnReplace(l.source.Config) {
-		err = &connectors.Error{
+	if !isOurs || err != nil {
+		f.Close()
+		return err
+	}
+
+	return l.openReplacement(f, view, func() error { return l.openAt(f, startAfter(l.at.Position), view, len(view.files)) })
+}
+
+// openReplacement applies on_replace to f, the next file of the path, unless a rotation explains it. It calls open, or else closes f.
+func (l *RotatedLog) openReplacement(f *os.File, view *logView, open func() error) error {
+	if l.at.Offset == 0 || view.own >= 0 || l.wasRotatedAway(view) {
+		return open()
+	}
+
+	if fileconfig.FailsOnReplace(l.source.Config) {
+		f.Close()
+		return &connectors.Error{
 			Class: connectors.ClassGap,
 			Err:   fmt.Errorf("%w: %s was replaced by another file after it was read to its end, record %d", connectors.ErrGap, l.path, l.at.Record),
 			Hint:  "to read the new file from its beginning, reset the position of this partition; otherwise take the file out of the folder",
 		}
 	}
 
-	if !isOurs || err != nil {
-		f.Close()
-		return err
-	}
-
-	if err = l.openAt(f, startAfter(l.at.Position), view, len(view.files)); err == nil && isReplaced {
+	err := open()
+	if err == nil {
 		l.warn(l.path + " was replaced by another file, which is read from its beginning: records that both have arrive again (on_replace: fail stops instead)")
 	}
 

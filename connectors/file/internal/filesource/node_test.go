@@ -60,6 +60,10 @@ func newSimulatedNode(t *testing.T, seed int, w writers) *simulatedNode {
 		partitions: map[string]*simulatedPartition{}}
 	t.Cleanup(func() {
 		n.killAll()
+		if release := n.source.keeper.release; release != nil {
+			release()
+		}
+
 		if t.Failed() {
 			t.Log(strings.Join(n.notes, "\n"))
 		}
@@ -142,7 +146,7 @@ func (n *simulatedNode) settle() {
 
 func (n *simulatedNode) list() {
 	listed, err := n.source.Partitions(n.Context())
-	if err != nil {
+	if listed = n.keep(listed); err != nil {
 		return
 	}
 
@@ -164,6 +168,30 @@ func (n *simulatedNode) list() {
 	}
 
 	n.wasListed = n.wasListed || len(listed) > 0
+}
+
+// keep does what a lister does with an idle.Keeper.
+func (n *simulatedNode) keep(listed []connectors.Partition) []connectors.Partition {
+	unread := n.source.Keep(n.dir, func(yield func(connectors.Partition, string) bool) {
+		for _, p := range n.partitions {
+			_ = p.isRetired || yield(p.Partition, p.sleepsAt)
+		}
+
+		for _, partition := range listed {
+			if p := n.partitions[partition.ID]; p == nil || p.isRetired {
+				yield(partition, "")
+			}
+		}
+	}, slog.New(slog.DiscardHandler))
+
+	for _, partition := range unread {
+		if p := n.partitions[partition.ID]; p != nil {
+			n.note("%s has unread files", p.ID)
+			p.sleepsAt = ""
+		}
+	}
+
+	return append(listed, unread...)
 }
 
 // killAll is a restart after a change of the route, which also wakes the sleepers.
@@ -256,7 +284,7 @@ func (n *simulatedNode) open(p *simulatedPartition) error {
 	n.writers.noteClaim(p)
 	n.freeze()
 	p.reader, err = n.source.Open(n.Context(), connectors.Claim{
-		Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
+		RouteUID: n.dir, Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
 		Log: slog.New(warningHandler{n, p}),
 		RecordOf: func(_ context.Context, id string) (record checkpoint.Record, _ error) {
 			if other := n.partitions[id]; other != nil {
@@ -283,6 +311,7 @@ func (n *simulatedNode) commit(p *simulatedPartition) {
 	n.note("%s commits %s", p.ID, p.end.Token)
 	n.committed += len(p.pending)
 	n.writers.noteCommit(p)
+	must(n, p.reader.Settle(n.Context(), p.end))
 	p.record.Position, p.pending, p.end = p.end, nil, message.Position{}
 }
 

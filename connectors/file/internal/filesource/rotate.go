@@ -47,6 +47,8 @@ type RotatedLog struct {
 	guessedAt time.Time  // see hasPatience
 	rest      fileRest   // of the file that is opened next
 
+	reopened *records.Reader // the last one of a kept file
+
 	mu      sync.Mutex      // guards the fields below: only Read changes them, but Lag and Close use them
 	current *records.Reader // nil while there is no file to read
 	closed  bool
@@ -247,14 +249,19 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 		return nil, err
 	}
 
+	kept, err := l.nextKept(ctx, view)
+	if err != nil {
+		return nil, err
+	}
+
 	var next *os.File
 	var index int
 	l.isBusy = view.own >= 0 || view.live != nil
-	if view.own >= 0 {
+	if kept == nil && view.own >= 0 {
 		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)
 		}
-	} else if !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
+	} else if kept == nil && !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
 		return nil, connectors.ErrEndOfInput
 	}
 
