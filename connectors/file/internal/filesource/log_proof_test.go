@@ -262,6 +262,7 @@ func TestEachTruncationOfALogWithAHoleIsNoticed(t *testing.T) {
 func TestAPositionWithoutAChecksumContinuesInACopy(t *testing.T) {
 	t.Parallel()
 	f := newScriptedFolder(t, "*.log")
+	f.source.patience = 0
 	f.add("app.log", "a\n")
 	f.expect(map[string]int64{"app.log": 1})
 
