@@ -160,7 +160,7 @@ func (j *Judge) applyRulesTo(account *account) {
 		for k, next := range j.folder.files {
 			switch {
 			case k == i || next.family != old.family:
-			case next.name == old.name:
+			case next.name == old.name && next.name == account.name:
 				if k > i && next.inode == old.inode && bytes.HasPrefix(next.stored, old.stored[:min(head, len(old.stored))]) {
 					j.admit(next, SameHead, end)
 				}

@@ -57,6 +57,7 @@ func newExportHistory(t *testing.T, seed int) *exportHistory {
 	source, err := New(config, connectors.Site{Spec: spec, Env: connectors.Env{Node: "n1"}})
 	must(t, err)
 	h.follow(source.(*Source))
+	h.source.commitTime = time.Hour
 	return h
 }
 
@@ -90,9 +91,9 @@ func (h *exportHistory) catchUp() {
 	}
 
 	h.settle()
-	h.source.patience = 0
+	h.source.patience, h.source.commitTime = 0, 0
 	h.settle()
-	h.source.patience = time.Hour
+	h.source.patience, h.source.commitTime = time.Hour, time.Hour
 
 	if isRun || h.random.IntN(3) == 0 {
 		h.killAll()

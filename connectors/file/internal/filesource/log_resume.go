@@ -173,9 +173,14 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 	return nil, nil
 }
 
-// leavesRestOf reports whether the partition of a compressed file reads what follows the position. See isReadAt.
+// leavesRestOf reports whether a finished partition leaves a compressed file alone. The partition of that file
+// reads what follows the position, see isReadAt. And under another number, it may be just another export.
 func (l *RotatedLog) leavesRestOf(file *logFile) bool {
-	return l.at.AtEnd && l.at.Sum.HasText() && !file.name.isPlain && filepath.Ext(l.path) != file.name.packing && l.seesOthers() && l.source.partitionAt(file.path) != ""
+	if !l.at.AtEnd || !l.at.Sum.HasText() || file.name.isPlain || filepath.Ext(l.path) == file.name.packing {
+		return false
+	}
+
+	return file.path != l.path+file.name.packing || l.seesOthers() && l.source.partitionAt(file.path) != ""
 }
 
 // isExcused reports whether the file of the position may be gone without a gap: it was finished, or it was never this partition's.
@@ -295,7 +300,11 @@ func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) erro
 			continue
 		}
 
-		f.Close()
+		born := birthTime(f)
+		if f.Close(); born != 0 && born <= l.at.Log.Modified {
+			continue // its writer was late
+		}
+
 		doubt := fmt.Errorf("%s may be a rotated copy of %s, which was empty before that file appeared", file.path, l.path)
 		if l.endsAtEnd() {
 			l.warn(doubt.Error() + ": it is not read (to read it, let path match it)")

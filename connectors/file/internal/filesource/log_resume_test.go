@@ -21,7 +21,7 @@ func newScriptedFolder(t *testing.T, pattern string) scriptedFolder {
 	h.loggers[0].closeFile()
 	must(t, os.Remove(h.loggers[0].live))
 	h.loggers, h.source = h.loggers[:1], newSource(t, filepath.Join(h.dir, pattern))
-	h.source.QuietPeriod, h.source.listings.maxRest = 0, 0
+	h.source.QuietPeriod, h.source.listings.maxRest, h.source.commitTime = 0, 0, 0
 	return scriptedFolder{h}
 }
 

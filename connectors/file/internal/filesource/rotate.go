@@ -6,7 +6,6 @@ import (
 	"errors"
 	"math"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -188,35 +187,6 @@ func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 	return view, err
 }
 
-// errUndecided means that another partition may have begun a file, and hasn't committed yet.
-var errUndecided = errors.New("another partition may read the file")
-
-// isTaken reports whether the file with the text of the position is another partition's. One that has begun
-// the file keeps it. One that can't see our decision would read it too.
-func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
-	own := &view.files[view.own]
-	hasShape := l.at.Log.hasShape(own.name)
-	switch {
-	case hasShape && (own.name.shape == "" || own.match == otherText):
-		return false, nil
-	case !hasShape && !l.seesOthers() && l.source.partitionAt(own.path) != "":
-		return true, nil
-	}
-
-	return own.check(func(f *os.File) (bool, error) {
-		rival, hasRead, err := l.findRival(ctx, f, own)
-
-		// An export that began with the text of the log, and had more, was no copy while the log was at its path.
-		mayBeBegun := rival != "" && own.match == longerText && !hasShape
-		if !hasRead && err == nil && mayBeBegun && l.hasPatience(l.source.patience/6) {
-			l.waiting = idle.State{IsBusy: true, Waits: "the log may continue in " + own.path + ", so it waits to see whether the partition of that file reads it"}
-			return false, errUndecided
-		}
-
-		return hasRead, err
-	})
-}
-
 // openCopy continues in the copy that was made before the current file was emptied. Without a copy, the
 // unread records are lost, and openCopy returns that error.
 func (l *RotatedLog) openCopy(ctx context.Context, lost error) error {
@@ -314,7 +284,7 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 
 		isTaken, err := l.hasFinished(ctx, f, file)
 		if err == nil && !isTaken {
-			_, isTaken, err = l.findRival(ctx, f, file)
+			isTaken, err = l.isReadByOther(ctx, f, file)
 		}
 
 		if err == nil && !isTaken {
@@ -332,27 +302,6 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 
 	f, err = view.live.open()
 	return f, index, err
-}
-
-// hasFinished reports whether the log has left f before. Late lines make such a file look like a later one. Its own
-// partition reads them, or else the log.
-func (l *RotatedLog) hasFinished(ctx context.Context, f *os.File, file *logFile) (bool, error) {
-	for _, finished := range slices.Backward(l.at.Log.Finished) {
-		if isRenamed, err := l.source.isRenamed(ctx, f, finished); err != nil {
-			return false, err
-		} else if !isRenamed {
-			continue
-		}
-
-		if file.name.shape != "" && l.seesOthers() && l.source.partitionAt(file.path) != "" {
-			return true, nil
-		}
-
-		hasRest, err := l.takeRest(ctx, f, file, finished)
-		return !hasRest, err
-	}
-
-	return false, nil
 }
 
 // openAt makes f the current file, and takes it. If f is from a view, it has the index there.
@@ -408,7 +357,10 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 		l.at.Log.Modified = l.openedAt
 	}
 
-	l.guessedAt = time.Time{}
+	if f.Name() == l.path {
+		l.guessedAt = time.Time{}
+	}
+
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
 	return l.switchReader(next)
 }

@@ -40,16 +40,17 @@ const attrEscaped = "path_escaped"
 // Source lists and opens the files of one input. Only Keep leaves files open.
 type Source struct {
 	*records.Input
-	node     string      // this node's name
-	root     string      // static part of the path
-	glob     string      // the rest, with slashes; "" for a single file
-	folder   fs.FS       // root, for a pattern
-	opened   atomic.Bool // by an earlier run
-	listings listings
-	known    knownTexts
-	patience time.Duration // see RotatedLog.hasPatience
-	isNested bool          // in another input
-	keeper   keeper
+	node       string      // this node's name
+	root       string      // static part of the path
+	glob       string      // the rest, with slashes; "" for a single file
+	folder     fs.FS       // root, for a pattern
+	opened     atomic.Bool // by an earlier run
+	listings   listings
+	known      knownTexts
+	patience   time.Duration // see RotatedLog.hasPatience
+	commitTime time.Duration // see RotatedLog.awaitRival
+	isNested   bool          // in another input
+	keeper     keeper
 
 	// Now is time.Now, except in tests.
 	Now func() time.Time
@@ -68,7 +69,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 
 	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now, FindWriter: findWriter}
 	s.keeper.routes = keptRoutes.In(site.Env.Scope)
-	s.listings.maxRest, s.patience = maxListingRest, defaultPatience
+	s.listings.maxRest, s.patience, s.commitTime = maxListingRest, defaultPatience, defaultCommitTime
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
 		s.root = path.Dir(p)

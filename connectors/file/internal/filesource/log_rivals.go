@@ -1,0 +1,223 @@
+package filesource
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
+)
+
+// A rival is another partition that has had a rotated file, under the same name or an earlier one.
+
+// errUndecided means that another partition may have begun a file, and hasn't committed yet.
+var errUndecided = errors.New("another partition may read the file")
+
+// isTaken reports whether the file with the text of the position is another partition's. One that has begun
+// the file keeps it. One that can't see our decision would read it too.
+func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
+	own := &view.files[view.own]
+	hasShape := l.at.Log.hasShape(own.name)
+	switch {
+	case hasShape && (own.name.shape == "" || own.match == otherText):
+		return false, nil
+	case !hasShape && !l.seesOthers() && l.source.partitionAt(own.path) != "":
+		return true, nil
+	}
+
+	return own.check(func(f *os.File) (bool, error) {
+		rival, hasRead, err := l.findRival(ctx, f, own)
+
+		// An export that began with the text of the log, and had more, was no copy while the log was at its path.
+		if !hasRead && err == nil && own.match == longerText && !l.at.Log.Renames {
+			err = l.awaitRival(rival)
+		}
+
+		return hasRead, err
+	})
+}
+
+// awaitRival returns errUndecided for a few seconds after it first hears of a partition that has claimed a file, and hasn't committed.
+func (l *RotatedLog) awaitRival(rival string) error {
+	if rival == "" || !l.hasPatience(l.source.commitTime) {
+		return nil
+	}
+
+	l.waiting = idle.State{IsBusy: true, Waits: "the log may continue in " + rival + ", so it waits to see whether the partition of that file reads it"}
+	return errUndecided
+}
+
+// isReadByOther reports whether another partition has a file that follows that of the position. A log that
+// was never seen to be renamed may be just one of several exports.
+func (l *RotatedLog) isReadByOther(ctx context.Context, f *os.File, file *logFile) (bool, error) {
+	rival, hasRead, err := l.findRival(ctx, f, file)
+	if !hasRead && err == nil && file.name.shape != "" && !l.at.Log.Renames {
+		err = l.awaitRival(rival)
+	}
+
+	return hasRead, err
+}
+
+// hasFinished reports whether the log has left f before. Late lines make such a file look like a later one. Its own
+// partition reads them, or else the log.
+func (l *RotatedLog) hasFinished(ctx context.Context, f *os.File, file *logFile) (bool, error) {
+	for _, finished := range slices.Backward(l.at.Log.Finished) {
+		if isRenamed, err := l.source.isRenamed(ctx, f, finished); err != nil {
+			return false, err
+		} else if !isRenamed {
+			continue
+		}
+
+		if file.name.shape != "" && l.seesOthers() && l.source.partitionAt(file.path) != "" {
+			return true, nil
+		}
+
+		hasRest, err := l.takeRest(ctx, f, file, finished)
+		return !hasRest, err
+	}
+
+	return false, nil
+}
+
+// takeRest reports whether f has more text than another partition has finished it with. This one then begins after that text.
+func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, finished fileTrace) (bool, error) {
+	if !finished.Sum.HasText() || file.name.isPlain && file.info.Size() == finished.Sum.End {
+		return false, nil
+	}
+
+	match, _, err := l.source.compareText(ctx, f, finished)
+	if match == longerText && (l.rest.file == nil || !os.SameFile(l.rest.file, file.info) || l.rest.after.End < finished.Sum.End) {
+		l.rest = fileRest{file.info, finished.Sum}
+	}
+
+	return match == longerText, err
+}
+
+// fileRest is the text of a file that follows what another partition has read.
+type fileRest struct {
+	file  fs.FileInfo
+	after records.Checksum
+}
+
+// findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
+// had the file under another index, or before its compression.
+func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (rival string, hasRead bool, _ error) {
+	for _, path := range earlierPaths(file) {
+		at, err := l.positionOf(ctx, path)
+		if err != nil {
+			return "", false, err
+		}
+
+		if at.id.HeadLen == 0 {
+			if rival == "" && path == file.path && at.hasFile() && l.source.hasInodeOf(f, at.trace()) {
+				rival = path // it has claimed the file while that was empty
+			}
+
+			continue
+		}
+
+		switch isNamed, err := l.isReadAt(ctx, f, file, path, at); {
+		case err != nil:
+			return "", false, err
+		case !isNamed:
+		case at.File != "":
+			return path, true, nil
+		case rival == "" || l.source.holdsFile(rival, file):
+			rival = path
+		}
+	}
+
+	return rival, false, nil
+}
+
+// isReadAt reports whether the partition at an earlier path has read f, or will.
+func (l *RotatedLog) isReadAt(ctx context.Context, f *os.File, file *logFile, earlier string, at logPosition) (bool, error) {
+	for i, trace := range append(at.Log.Finished, at.trace()) {
+		if isLater, err := l.isLaterName(ctx, f, file, earlier, trace); err != nil {
+			return false, err
+		} else if !isLater {
+			continue
+		}
+
+		// A partition that was at the end of its file may retire when that is compressed.
+		if i == len(at.Log.Finished) && (!at.AtEnd || l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
+			return true, nil
+		}
+
+		hasRest, err := l.takeRest(ctx, f, file, trace)
+		return !hasRest, err
+	}
+
+	return false, nil
+}
+
+// isLaterName reports whether f is a file that was at an earlier path.
+func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile, earlier string, trace fileTrace) (bool, error) {
+	s := l.source
+	if isMoved, err := s.isMoved(ctx, f, trace); !isMoved || s.isSame(f, trace.ID) {
+		return isMoved, err
+	}
+
+	hasSameLabel := file.path == earlier+file.name.packing
+	if original, err := disk.OpenRegular(s.Spec.Access, earlier); err == nil {
+		defer original.Close()
+		if s.isSame(original, trace.ID) && s.hasInodeOf(original, trace) {
+			isCopy, err := s.beginsWith(ctx, original, f)
+			return isCopy && hasSameLabel, err
+		}
+	}
+
+	// Only a rotation changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
+	log := filepath.Join(filepath.Dir(file.path), file.name.log())
+	if _, err := os.Lstat(log); err == nil || log == l.path || hasSameLabel {
+		return true, nil
+	}
+
+	at, err := l.positionOf(ctx, log)
+	return at.hasFile(), err
+}
+
+// hasFileAt reports whether the file of a trace is at a path.
+func (s *Source) hasFileAt(path string, trace fileTrace) bool {
+	f, err := disk.OpenRegular(s.Spec.Access, path)
+	if err != nil {
+		return false
+	}
+
+	defer f.Close()
+	return s.isSame(f, trace.ID) && s.hasInodeOf(f, trace)
+}
+
+// earlierPaths returns the paths that a rotated file may have had since it was rotated.
+func earlierPaths(file *logFile) (paths []string) {
+	add := func(label string) (exists bool) {
+		plain := filepath.Join(filepath.Dir(file.path), file.name.stem+label+file.name.ext)
+		if paths = append(paths, plain); !file.name.isPlain {
+			paths = append(paths, plain+file.name.packing)
+		}
+
+		_, err := os.Lstat(paths[len(paths)-1])
+		return err == nil
+	}
+
+	before, index := file.name.splitIndex()
+	if index < 0 || before+strconv.Itoa(index) != file.name.label {
+		add(file.name.label)
+		return paths
+	}
+
+	// One index is free while the files are shifted.
+	for i, last := 0, index; i <= min(last+2, maxIndex); i++ {
+		if add(before + strconv.Itoa(i)) {
+			last = max(last, i)
+		}
+	}
+
+	return paths
+}
