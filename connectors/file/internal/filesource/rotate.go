@@ -240,6 +240,16 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 		return batch, err
 	}
 
+	// Only an export can have more text than the file that it seemed to be a copy of.
+	if next != nil && view.files[view.own].match == longerText {
+		next.Close()
+		if next, err = view.files[view.own].open(); err != nil {
+			return nil, err
+		}
+
+		return nil, l.openAt(next, l.current.Position(), view, view.own)
+	}
+
 	if next != nil {
 		return nil, l.openAt(next, startAfter(l.current.Position()), view, index)
 	}

@@ -43,6 +43,7 @@ func (s *Source) seekTaken(ctx context.Context, p connectors.Partition, value st
 	} else if err != nil {
 		return none, err
 	}
+
 	defer f.Close()
 
 	id, idErr := records.ReadIdentity(f, s.Shared, records.HeadBytes)
