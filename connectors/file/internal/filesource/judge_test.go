@@ -1,6 +1,7 @@
 package filesource
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -107,6 +108,12 @@ func (h *history) judge() {
 	for _, p := range h.partitions {
 		if p.err != nil {
 			gaps[h.loggerOf(p.ID)] = p.err
+		}
+
+		for _, warning := range p.warnings {
+			if strings.Contains(warning, "it is not read") {
+				gaps[h.loggerOf(p.ID)] = errors.New(warning)
+			}
 		}
 	}
 

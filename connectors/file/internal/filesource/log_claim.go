@@ -24,17 +24,20 @@ const claimedFiles = 8
 
 const claimedBytes = 1 << 20
 
+// claimMark comes before the logClaim in an identity.
+const claimMark = "~"
+
 // logClaim is what the first claim of a log has seen, beside the identity of its first file. It is zero if an older release made it.
 type logClaim struct {
 	Born int64 `json:"born,omitempty"`
 	// Sum covers up to claimedBytes of the text, if that has a record. It stands in until a position is committed.
 	Sum records.Checksum `json:"sum,omitzero"`
 
-	// An empty file can't be recognized after a rotation. So for one, the claim records which rotated files exist.
-	// Modified is the time of the empty file, Heads has hashes of the newest ones, and Older is the time of the next one.
-	Modified int64    `json:"modified,omitempty"`
-	Heads    []string `json:"heads,omitempty"`
-	Older    int64    `json:"older,omitempty"`
+	// A file without a record can't be recognized after a rotation. So it is claimed as an empty one, with the rotated files that
+	// exist. Modified is its own time, Rotated has the checksums of the newest ones, and Older is the time of the next one.
+	Modified int64              `json:"modified,omitempty"`
+	Rotated  []records.Checksum `json:"rotated,omitempty"`
+	Older    int64              `json:"older,omitempty"`
 }
 
 // encode adds the claim to an identity, in a place that older releases ignore.
@@ -43,11 +46,11 @@ func (c logClaim) encode(id records.Identity) string {
 	text := id.String()
 	at := strings.LastIndexByte(text, ':')
 
-	return text[:at] + "~" + base64.RawURLEncoding.EncodeToString(encoded) + text[at:]
+	return text[:at] + claimMark + base64.RawURLEncoding.EncodeToString(encoded) + text[at:]
 }
 
 func parseLogClaim(identity string) (claim logClaim, _ error) {
-	_, encoded, hasClaim := strings.Cut(identity, "~")
+	_, encoded, hasClaim := strings.Cut(identity, claimMark)
 	if !hasClaim {
 		return claim, nil
 	}
@@ -108,17 +111,13 @@ func (s *Source) extendIdentity(ctx context.Context, path, recorded string) (str
 		}
 	}
 
-	return s.claimText(ctx, f, id, at.claim)
-}
-
-// claimText returns the identity of a file that has content.
-func (s *Source) claimText(ctx context.Context, f *os.File, id records.Identity, claim logClaim) (string, error) {
 	text, err := s.SumText(ctx, f, claimedBytes)
-	if text.HasRecord && s.isSame(f, id) {
-		claim.Sum = text.Sum
+	if !text.HasRecord || !s.isSame(f, id) {
+		return recorded, err
 	}
 
-	return claim.encode(id), err
+	at.claim.Sum = text.Sum
+	return at.claim.encode(id), err
 }
 
 // claimLog returns the identity of a log that was never read.
@@ -130,46 +129,57 @@ func (s *Source) claimLog(ctx context.Context, path string) (string, error) {
 
 	defer f.Close()
 	claim := logClaim{Born: birthTime(f)}
-	id, err := records.ReadIdentity(f, s.Shared, records.HeadBytes)
-	if err != nil {
+	info, statErr := f.Stat()
+	id, idErr := records.ReadIdentity(f, s.Shared, records.HeadBytes)
+	text, sumErr := s.SumText(ctx, f, claimedBytes)
+
+	switch err := cmp.Or(statErr, idErr, sumErr); {
+	case err != nil:
+		return "", err
+	case !s.isSame(f, id):
+		return "", errMoved
+	case text.HasRecord || text.HasMore:
+		claim.Sum = text.Sum
+		return claim.encode(id), nil
+	case f.Name() != path:
+		return claim.encode(id), nil
+	}
+
+	if err := s.listExisting(ctx, path, &claim); errors.Is(err, fs.ErrPermission) {
+		return claim.encode(id), nil // only the file may be read, not its folder
+	} else if err != nil {
 		return "", err
 	}
 
-	if id.HeadLen > 0 {
-		return s.claimText(ctx, f, id, claim)
+	// If the log has changed meanwhile, a listed file may have lines from after the claim.
+	if now, err := os.Stat(path); err != nil || !os.SameFile(now, info) || now.Size() != info.Size() || !now.ModTime().Equal(info.ModTime()) {
+		return "", errMoved
 	}
 
-	live, rotated, err := s.listLog(path)
-	if err != nil {
-		return "", err
-	}
+	claim.Modified = max(info.ModTime().UnixNano(), 1)
+	id, err = records.ReadIdentity(f, s.Shared, 0)
+	return claim.encode(id), err
+}
 
+// listExisting adds the rotated files of a log to its claim.
+func (s *Source) listExisting(ctx context.Context, path string, claim *logClaim) error {
+	_, rotated, err := s.listLog(path)
 	slices.SortFunc(rotated, func(a, b logFile) int { return cmp.Compare(b.modified(), a.modified()) })
 	for _, file := range rotated {
-		if len(claim.Heads) == claimedFiles {
+		if len(claim.Rotated) == claimedFiles {
 			claim.Older = file.modified()
 			break
 		}
 
 		// The log begins in its oldest file with records that the path matches, so such a file is new.
-		if head, err := file.hashHead(); err != nil {
-			return "", err
-		} else if head != "" && (file.name.shape != "" || s.partitionAt(file.path) == "") {
-			claim.Heads = append(claim.Heads, head)
+		if sum, err := file.sumBeginning(ctx); err != nil {
+			return err
+		} else if sum.End > 0 && (file.name.shape != "" || s.partitionAt(file.path) == "") {
+			claim.Rotated = append(claim.Rotated, sum)
 		}
 	}
 
-	if live == nil || live.id != id {
-		return "", errMoved
-	}
-
-	// A file that is older than the listing is not from before the claim if the log was written to meanwhile.
-	if now, err := f.Stat(); err != nil || now.Size() > 0 || now.ModTime().UnixNano() != live.modified() || !s.holdsFile(path, live) {
-		return "", cmp.Or(err, errMoved)
-	}
-
-	claim.Modified = max(live.modified(), 1)
-	return claim.encode(id), nil
+	return err
 }
 
 // openOldest opens the file in which a new log begins: the oldest one that the configured path matches.
@@ -200,24 +210,22 @@ func (s *Source) openOldest(ctx context.Context, path string) (*os.File, error) 
 	return view.live.open()
 }
 
-// hashHead returns a hash of the beginning of the file's text, or "" if it has none that may be read.
-func (l *logFile) hashHead() (hash string, err error) {
-	_, err = l.check(func(f *os.File) (bool, error) {
-		if head := l.source.readHead(f); len(head) > 0 {
-			hash = disk.HashOf(head)
-		}
-
-		return true, nil
+// sumBeginning returns the checksum of up to claimedBytes of the file's text. It is zero if the file has none that may be read.
+func (l *logFile) sumBeginning(ctx context.Context) (records.Checksum, error) {
+	var text records.Text
+	_, err := l.check(func(f *os.File) (_ bool, err error) {
+		text, err = l.source.sumText(ctx, f, claimedBytes)
+		return true, err
 	})
 	if errors.Is(err, fs.ErrPermission) {
-		return "", nil
+		err = nil
 	}
 
-	return hash, err
+	return text.Sum, err
 }
 
 // isBeforeEmpty reports whether a rotated file had its text before the log was found empty.
-func (p logPosition) isBeforeEmpty(file *logFile) (bool, error) {
+func (p logPosition) isBeforeEmpty(ctx context.Context, file *logFile) (bool, error) {
 	if p.claim.Modified == 0 {
 		return file.modified() <= p.Log.Modified, nil
 	}
@@ -226,6 +234,6 @@ func (p logPosition) isBeforeEmpty(file *logFile) (bool, error) {
 		return true, nil
 	}
 
-	head, err := file.hashHead()
-	return slices.Contains(p.claim.Heads, head) || head == "" && file.modified() <= p.claim.Modified, err
+	sum, err := file.sumBeginning(ctx)
+	return slices.Contains(p.claim.Rotated, sum) || sum.End == 0 && file.modified() <= p.claim.Modified, err
 }

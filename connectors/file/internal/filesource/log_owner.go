@@ -39,7 +39,7 @@ type verdict struct {
 	// waitsFor is the path of a partition whose next commit decides. With isGuess, it may never do so.
 	waitsFor string
 	isGuess  bool
-	// repeats means that the file begins with text which that partition has read.
+	// repeats means that the file begins like the one that an older release has read there.
 	repeats bool
 }
 
@@ -114,7 +114,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 	}
 
 	if repeated != "" {
-		l.warn(f.Name() + " begins with the records of " + repeated + ", which has gone, and is read on its own: those records arrive again")
+		l.warn(f.Name() + " begins like " + repeated + ", which has gone, and is read on its own: records that both have arrive again")
 	}
 
 	return true, nil
@@ -218,6 +218,12 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 
 	s, since, hasShape := l.source, at.Log.Shapes[file.name.shape], at.Log.hasShape(file.name)
 	for _, finished := range slices.Backward(at.Log.Finished) {
+		if hasShape && file.name.isPlain && finished.Sum.HasText() && file.info.Size() == finished.Sum.End && !s.isSame(f, finished.ID) {
+			if text, err := s.sumText(ctx, f, finished.Sum.End); text.Sum == finished.Sum || err != nil {
+				return verdict{isOthers: true}, err // somebody has unpacked it
+			}
+		}
+
 		if isMoved, err := s.isMoved(ctx, f, finished); err != nil {
 			return verdict{}, err
 		} else if isMoved {
@@ -261,14 +267,15 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	switch isLater := file.modified() > at.Log.Modified; {
 	case isLogs && (view.own >= 0 || view.live != nil || !file.name.isPlain || at.Log.Modified == 0 || !isLater):
 		return verdict{isOthers: true}, nil
-	case hasShape && index >= 0 && index == view.own:
+	case index >= 0 && index == view.own && (hasShape || at.AtEnd && view.files[index].match == sameText):
 		return verdict{isOthers: true}, nil
 	case hasShape && !fits:
 		return verdict{}, nil
-	case view.own < 0 && fits && isLater && view.live != nil:
-		return wait, nil // the log reads the file, or reports a gap
+	case view.leftCopy != nil && view.leftCopy.path == file.path && at.Offset > 0:
+		hasRest, err := l.takeRest(ctx, f, file, at.trace())
+		guess.repeats = !hasRest
+		return guess, err
 	case view.own < 0:
-		guess.repeats = view.leftCopy != nil && view.leftCopy.path == file.path && !file.name.isPlain && at.Offset > 0
 		return guess, nil // the log has ended, or its run is ahead of its checkpoint
 	case index >= view.first:
 		return wait, nil
@@ -285,7 +292,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 func (s *Source) judgeBesideLog(ctx context.Context, f *os.File, file *logFile, live *os.File, at logPosition) (verdict, error) {
 	hasShape := at.Log.hasShape(file.name)
 	if at.wasEmpty() {
-		if isOld, err := at.isBeforeEmpty(file); !isOld || err != nil {
+		if isOld, err := at.isBeforeEmpty(ctx, file); !isOld || err != nil {
 			return verdict{waitsFor: live.Name(), isGuess: true}, err
 		}
 	}

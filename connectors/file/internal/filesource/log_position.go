@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/internal/records"
@@ -59,7 +60,7 @@ func parseLogPosition(record checkpoint.Record) (at logPosition, err error) {
 		return at, err
 	}
 
-	at.lacksSum = at.Offset > 0 && at.Sum == records.Checksum{}
+	at.lacksSum = at.Offset > 0 && at.Sum == records.Checksum{} || at.File == "" && !strings.Contains(record.Source, claimMark)
 	if at.File == "" {
 		at.Log.Born, at.Log.Modified = at.claim.Born, at.claim.Modified
 	}

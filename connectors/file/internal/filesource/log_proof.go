@@ -85,7 +85,7 @@ func (s *Source) isRenamed(ctx context.Context, f *os.File, trace fileTrace) (bo
 	}
 
 	if !trace.Sum.HasText() {
-		return trace.ID.HeadLen > 0, nil
+		return trace.ID.HeadLen > 0 || trace.TrustsHead, nil
 	}
 
 	return s.hasText(ctx, f, trace)

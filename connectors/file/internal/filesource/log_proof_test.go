@@ -46,7 +46,7 @@ func newExportFolder(t *testing.T, pattern string) scriptedFolder {
 	return f
 }
 
-func TestAFileWithoutProofIsReadOnItsOwn(t *testing.T) {
+func TestOnlyProvenTextOfAnotherFileIsSkipped(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		first, second, text string
@@ -54,10 +54,10 @@ func TestAFileWithoutProofIsReadOnItsOwn(t *testing.T) {
 	}{
 		"other values after the head": {"stock.csv", "stock-2027-01-05.csv", snapshot(20, 10), 20},
 		"fewer rows":                  {"stock.csv", "stock-2027-01-05.csv", snapshot(10, 99), 10},
-		"more rows":                   {"stock.csv", "stock-2027-01-05.csv", snapshot(30, 99), 30},
-		"the same rows":               {"stock.csv", "stock-1.csv", snapshot(20, 99), 20},
+		"more rows, with proof":       {"stock.csv", "stock-2027-01-05.csv", snapshot(30, 99), 10},
+		"the same rows, with proof":   {"stock.csv", "stock-1.csv", snapshot(20, 99), 0},
 		"compressed":                  {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(20, 10)))), 20},
-		"compressed, with more rows":  {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(30, 99)))), 30},
+		"compressed, with proof":      {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(30, 99)))), 10},
 		"the next part":               {"part-1.csv", "part-2.csv", snapshot(20, 10), 20},
 		"the next part, compressed":   {"part-1.csv", "part-2.csv.gz", string(compress([]byte(snapshot(30, 99)))), 30},
 	} {
@@ -294,4 +294,57 @@ func TestLateLinesDoNotMakeARotatedFileANewOne(t *testing.T) {
 	f.rename("app.log", "app.log.1")
 	f.add("app.log", "c\n")
 	f.expect(map[string]int64{"app.log": 4})
+}
+
+func TestAHeaderDoesNotSayWhichRotatedFileIsTheFirst(t *testing.T) {
+	t.Parallel()
+	for pattern, want := range map[string]map[string]int64{
+		"app.csv": {"app.csv": 4},
+		"*":       {"app.csv": 1, "app-1.csv.gz": 1, "app-2.csv.gz": 2},
+	} {
+		f := newScriptedFolder(t, pattern)
+		f.source.Config.Format, f.source.Config.CSV.Header, f.source.Spec.ExitOnEmpty = "csv", true, true
+		f.add("app.csv", "v\n")
+		f.expect(map[string]int64{})
+
+		rotated := map[string]string{"app.csv": "app.csv.%d.gz", "*": "app-%d.csv.gz"}[pattern]
+		f.add(fmt.Sprintf(rotated, 2), string(compress([]byte("v\n1\n2\n"))))
+		f.add(fmt.Sprintf(rotated, 1), string(compress([]byte("v\n3\n"))))
+		f.add(".new", "v\n4\n")
+		f.rename(".new", "app.csv")
+		f.expect(want)
+	}
+}
+
+func TestAnEmptyLogThatAnOlderReleaseHasClaimedIsFoundAfterARotation(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "app.log")
+	f.source.Spec.ExitOnEmpty = true
+	f.add("app.log", "")
+	f.expect(map[string]int64{})
+
+	record := &f.partitions["app.log"].record
+	id, err := records.ParseIdentity(record.Source)
+	must(t, err)
+	record.Source = id.String()
+
+	f.add("app.log", "a\n")
+	f.rename("app.log", "app.log.1")
+	f.add("app.log", "b\n")
+	f.expect(map[string]int64{"app.log": 2})
+}
+
+func TestARotatedFileThatIsUnpackedIsNotReadAgain(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "app*")
+	f.add("app.log", "a\n")
+	f.expect(map[string]int64{"app.log": 1})
+	f.add("app-1.log.gz", string(compress([]byte("a\n"))))
+	f.add(".new", "b\n")
+	f.rename(".new", "app.log")
+	f.expect(map[string]int64{"app.log": 2})
+
+	f.add("app-1.log", "a\n")
+	f.remove("app-1.log.gz")
+	f.expect(map[string]int64{"app.log": 2})
 }

@@ -249,8 +249,13 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 	}
 
 	if lost != nil {
-		if isExcused, err := l.isExcused(ctx); !isExcused {
+		// A new file beside it may be the rotated one, which its own partition reads.
+		if isExcused, err := l.isExcused(ctx); err != nil || !isExcused && len(view.others) == 0 {
 			return cmp.Or(err, lost)
+		}
+
+		if err := l.checkNothingMissed(ctx, view); err != nil {
+			return err
 		}
 
 		return l.openSuccessor(ctx, view)
@@ -282,7 +287,7 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 }
 
 // checkCopiesOfEmpty looks for new files that nobody reads. The log may have been filled, copied and emptied since it was found
-// empty, and nothing tells such a copy from another file. That is a gap for a followed log, and else a warning.
+// empty, and nothing tells such a copy from another file. That is a gap once the log has committed that it was empty, which only a followed one does.
 func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) error {
 	if view.live.modified() == l.at.Log.Modified {
 		return nil
@@ -305,8 +310,8 @@ func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) erro
 			continue // its writer was late
 		}
 
-		doubt := fmt.Errorf("%s may be a rotated copy of %s, which was empty before that file appeared", file.path, l.path)
-		if l.endsAtEnd() {
+		doubt := fmt.Errorf("%s may be a rotated copy of %s, which had no record before that file appeared", file.path, l.path)
+		if l.isNew {
 			l.warn(doubt.Error() + ": it is not read (to read it, let path match it)")
 			return nil
 		}

@@ -67,7 +67,7 @@ func (l *RotatedLog) openReplacement(f *os.File, view *logView, open func() erro
 		return &connectors.Error{
 			Class: connectors.ClassGap,
 			Err:   fmt.Errorf("%w: %s was replaced by another file after it was read to its end, record %d", connectors.ErrGap, l.path, l.at.Record),
-			Hint:  "to read the new file from its beginning, reset the position of this partition; otherwise take the file out of the folder",
+			Hint:  "to read the new file from its beginning, set on_replace: warn, and apply that with --position keep",
 		}
 	}
 
@@ -152,7 +152,11 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 	}
 
 	missed := func(path string) error {
-		return disk.GapError(fmt.Errorf("%s was written to after the position, record %d, but the file of that position has left the log %s", path, l.at.Record, l.path))
+		return &connectors.Error{
+			Class: connectors.ClassGap,
+			Err:   fmt.Errorf("%w: %s was written to after the position, record %d, but the file of that position has left the log %s", connectors.ErrGap, path, l.at.Record, l.path),
+			Hint:  "put that file back, or reset the position to accept its loss; a reset reads only the rotated files that path matches",
+		}
 	}
 
 	isOwnPacked := l.wasFinished // one file that can't be read may be the finished one

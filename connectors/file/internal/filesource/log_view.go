@@ -49,7 +49,7 @@ func (s *Source) viewLog(ctx context.Context, path string, at logPosition) (*log
 
 	for _, file := range rotated {
 		if at.wasEmpty() && (own == nil || file.path != own.path) {
-			if isOld, err := at.isBeforeEmpty(&file); err != nil {
+			if isOld, err := at.isBeforeEmpty(ctx, &file); err != nil {
 				return nil, err
 			} else if isOld {
 				view.older = append(view.older, file)
@@ -79,7 +79,11 @@ func (v *logView) findFile(ctx context.Context, files []logFile, at logPosition)
 		return nil, nil
 	}
 
-	isRenamed := func(f *os.File, file *logFile) (bool, error) { return file.source.isRenamed(ctx, f, at.trace()) }
+	isRenamed := func(f *os.File, file *logFile) (bool, error) {
+		trace := at.trace()
+		trace.TrustsHead = at.Log.hasShape(file.name) // an empty file can't prove a new shape
+		return file.source.isRenamed(ctx, f, trace)
+	}
 	isCopy := func(isPlain, mayBeShort bool) func(*os.File, *logFile) (bool, error) {
 		return func(f *os.File, file *logFile) (bool, error) {
 			if file.name.isPlain != isPlain || changeTime(file.path) < at.Log.Born {
@@ -96,6 +100,10 @@ func (v *logView) findFile(ctx context.Context, files []logFile, at logPosition)
 	}
 
 	slices.SortFunc(files, func(a, b logFile) int { return cmp.Compare(b.modified(), a.modified()) })
+	if !at.trace().Sum.HasText() && !at.lacksSum {
+		slices.Reverse(files) // all of them may have this header, and none has been read
+	}
+
 	for _, test := range tests {
 		for i := range files {
 			file := &files[i]
@@ -123,9 +131,15 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 	trace.TrustsHead = trace.TrustsHead || at.Log.hasShape(file.name)
 
 	match, sum, err := file.source.compareText(ctx, f, trace)
-	switch file.match = match; {
-	case match == otherText:
+	if file.match = match; match == otherText {
 		return false, err
+	}
+
+	if isPast, err := v.isPast(ctx, f, file, at); isPast || err != nil {
+		return false, err
+	}
+
+	switch {
 	case match == shorterText && trace.Sum.HasText():
 		if !mayBeShort {
 			return false, nil
@@ -139,13 +153,31 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		return true, nil
 	}
 
-	// The name has gone, and nothing of its file was left to read. Its partition may have retired, so it would never read a
-	// later export that begins with the same records. Only a compression makes a copy and then deletes the original.
-	if !file.name.isPlain && (at.Log.hasShape(file.name) || match == sameText) {
+	// The name has gone, and nothing of its file was left to read. Its partition may have retired, so it leaves further records
+	// to the partition of the copy. Without a checksum, a plain file is more likely another export.
+	if !file.name.isPlain && at.Log.hasShape(file.name) || at.Offset > 0 && match == sameText && (!file.name.isPlain || !at.lacksSum) {
 		return true, nil
 	}
 
 	v.leftCopy = file
+	return false, nil
+}
+
+// isPast reports whether a file that begins like that of the position comes before it.
+func (v *logView) isPast(ctx context.Context, f *os.File, file *logFile, at logPosition) (bool, error) {
+	isAmong := file.source.isRenamed
+	if !at.trace().Sum.HasText() && !at.lacksSum {
+		if isAmong = file.source.isMoved; file.modified() < at.Log.Modified {
+			return true, nil
+		}
+	}
+
+	for _, finished := range at.Log.Finished {
+		if isPast, err := isAmong(ctx, f, finished); isPast || err != nil {
+			return isPast, err
+		}
+	}
+
 	return false, nil
 }
 
