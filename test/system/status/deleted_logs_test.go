@@ -208,3 +208,35 @@ func TestRouteThatEndsClosesItsLogs(t *testing.T) {
 		})
 	}
 }
+
+func TestOverwrittenLogThatIsRenamedMakesWayForTheNextOne(t *testing.T) {
+	for name, delay := range map[string]time.Duration{"while it is open": 0, "after it was closed": 6 * time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			inFolder(t, func(f *folder) {
+				f.addLines(0, 1)
+				f.start("a")
+				f.applyFiles("", "")
+				f.pass(12 * time.Second)
+				f.must(os.WriteFile(f.path(0), []byte("another text, which is longer\n"), 0o644))
+				f.pass(12 * time.Second)
+				if len(f.gaps("a")) != 1 {
+					f.t.Fatalf("want a gap: %+v", f.leases("a"))
+				}
+
+				f.must(os.Rename(f.path(0), filepath.Join(f.t.TempDir(), "overwritten")))
+				f.pass(6*time.Second + delay)
+				f.addLines(0, 1)
+				f.must(f.catalog.Pause(f.t.Context(), "r"))
+				f.pass(time.Second)
+				f.must(f.catalog.Resume(f.t.Context(), "r"))
+				f.pass(time.Minute)
+
+				if gaps := f.gaps("a"); len(gaps) > 0 {
+					f.t.Errorf("gaps: %+v", gaps)
+				}
+
+				f.wantLines(1)
+			})
+		})
+	}
+}

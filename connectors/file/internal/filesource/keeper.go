@@ -54,6 +54,7 @@ func (s *Source) Keep(routeUID string, partitions iter.Seq2[connectors.Partition
 		return nil
 	}
 
+	s.makeRoom()
 	route, known, unkept := s.takeOver(routeUID), map[string]bool{}, 0
 	for partition, stamp := range partitions {
 		path, err := s.FilePath(partition)
@@ -84,7 +85,7 @@ func (s *Source) Keep(routeUID string, partitions iter.Seq2[connectors.Partition
 
 	route.closeExcept(known)
 	if unkept > 0 && !s.keeper.hasWarned {
-		log.Warn("cannot keep all logs open: mqb uses at most a quarter of its limit of open files for that, so a quiet log that is deleted can lose its last lines "+
+		log.Warn("cannot keep all logs open: mqb uses at most a quarter of its limit of open files for that, and less if other work needs them, so a quiet log that is deleted can lose its last lines "+
 			"without a gap (raise the limit with ulimit -n or LimitNOFILE, or move old files out of the path)", "logs", unkept, "limit", openFileLimit())
 	}
 

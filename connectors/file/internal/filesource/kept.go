@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,15 +19,6 @@ import (
 // keepTime is how long a file stays open after it has left its path. A deleted file takes up disk space until then,
 // so an output that is down must not prolong this.
 const keepTime = 5 * time.Minute
-
-// keptCount counts the descriptors of all keptFiles, since their limit is that of the process.
-var keptCount atomic.Int64
-
-func openFileLimit() int64 {
-	var limit unix.Rlimit
-	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) // without a limit, nothing is kept
-	return int64(min(limit.Cur, 1<<30))            // #nosec G115 -- it is small enough
-}
 
 // fileState changes with each write to a file.
 type fileState struct {
@@ -57,13 +47,15 @@ func parseState(stamp string) (state fileState) {
 // keptFile is a file that was seen at a path.
 type keptFile struct {
 	fileState
-	committed fileState // the last state of which no run needs anything
-	file      *os.File  // nil after keepTime: the rest is then the evidence of a gap
+	committed fileState       // the last state of which no run needs anything
+	file      *os.File        // nil after keepTime: the rest is then the evidence of a gap
+	lender    *records.Reader // owns file, unless it is nil
 	device    uint64
 	born      int64
 	folder    [2]uint64        // see folderOf
 	leftAt    time.Time        // zero while it is at its path
 	id        records.Identity // since it has left
+	head      []byte           // since it has left
 	isDeleted bool
 	// wasRenamed means that it may have had another name, since its last change before it was opened wasn't a write.
 	wasRenamed bool
@@ -72,6 +64,10 @@ type keptFile struct {
 
 func (f *keptFile) hasLeft() bool  { return !f.leftAt.IsZero() }
 func (f *keptFile) isUnread() bool { return f.size > 0 && f.fileState != f.committed }
+
+func (f *keptFile) isFile(info *unix.Stat_t) bool {
+	return f.inode == info.Ino && f.device == deviceOf(info)
+}
 
 // refreshAway updates a file that isn't at its path.
 func (f *keptFile) refreshAway(s *Source) {
@@ -87,38 +83,44 @@ func (f *keptFile) refreshAway(s *Source) {
 
 	f.fileState, f.isDeleted = stateOf(&info), info.Nlink == 0
 	f.id, _ = records.ReadIdentity(f.file, s.Shared, records.HeadBytes) // without it, no rotated file stands in for this one
+	f.head = make([]byte, f.id.HeadLen)
+	if _, err := f.file.ReadAt(f.head, 0); err != nil {
+		f.head = nil
+	}
 }
 
 func (f *keptFile) close() {
-	if f.file != nil {
+	if f.file != nil && f.lender == nil {
 		_ = f.file.Close() // it was only read
-		f.file = nil
 		keptCount.Add(-1)
 	}
+
+	f.file, f.lender = nil, nil
 }
 
 // keptPath has the files that were seen at a path, oldest first.
 type keptPath struct {
 	path string
 
-	mu       sync.Mutex
-	files    []*keptFile
-	stamp    string    // with which the partition slept at the last review
-	slept    fileState // of stamp
-	isClosed bool
+	mu        sync.Mutex
+	files     []*keptFile
+	stamp     string    // with which the partition slept at the last review
+	slept     fileState // of stamp
+	isClosed  bool
+	lacksRoom bool // since the last review
 }
 
 // refresh opens a new file at the path, and updates the others. It needs k.mu.
-func (k *keptPath) refresh(s *Source) (lacksRoom bool) {
+func (k *keptPath) refresh(s *Source) {
 	var live unix.Stat_t
 	err := unix.Stat(k.path, &live)
 	if err != nil && !isMissing(err) || k.isClosed {
-		return false // the run reports an error
+		return // the run reports an error
 	}
 
 	isNew := err == nil
 	for _, f := range k.files {
-		if err == nil && f.file != nil && f.inode == live.Ino && f.device == deviceOf(&live) {
+		if err == nil && f.file != nil && f.isFile(&live) {
 			f.fileState, f.leftAt, isNew = stateOf(&live), time.Time{}, false
 			f.isPassed, f.isDeleted = false, false
 		} else {
@@ -126,18 +128,18 @@ func (k *keptPath) refresh(s *Source) (lacksRoom bool) {
 		}
 	}
 
-	return isNew && !k.add(s)
+	if isNew && keptCount.Load() >= keptLimit.Load() {
+		k.lacksRoom = true
+	} else if isNew {
+		k.add(s)
+	}
 }
 
-// add opens the file at the path. It reports whether the limit of open files has allowed that.
-func (k *keptPath) add(s *Source) bool {
-	if keptCount.Load() >= openFileLimit()/4 {
-		return false
-	}
-
+// add opens the file at the path.
+func (k *keptPath) add(s *Source) {
 	file, err := disk.OpenRegular(s.Spec.Access, k.path)
 	if err != nil {
-		return true // the run reports it
+		return // the run reports it
 	}
 
 	var info unix.Stat_t
@@ -149,7 +151,6 @@ func (k *keptPath) add(s *Source) bool {
 	// A file may return after keepTime, as with a mount.
 	k.files = slices.DeleteFunc(k.files, func(f *keptFile) bool { return f.file == nil && f.inode == added.inode && f.born == added.born })
 	k.files = append(k.files, added)
-	return true
 }
 
 // pathState is the result of a review.
@@ -165,7 +166,8 @@ func (k *keptPath) review(s *Source, stamp, grown string) (state pathState) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	if state.lacksRoom = k.refresh(s); stamp != k.stamp {
+	k.refresh(s)
+	if state.lacksRoom, k.lacksRoom = k.lacksRoom, false; stamp != k.stamp {
 		k.stamp, k.slept = stamp, parseState(stamp)
 	}
 
@@ -233,7 +235,7 @@ func (k *keptPath) look(s *Source) (files []seenFile) {
 	return files
 }
 
-// open returns another descriptor of the file, or nil if it has been closed. Its name keeps the extension.
+// open returns another descriptor of the file, or nil if it has been closed. It is named after the path.
 func (f *seenFile) open() (*os.File, error) {
 	f.at.mu.Lock()
 	defer f.at.mu.Unlock()
@@ -243,10 +245,10 @@ func (f *seenFile) open() (*os.File, error) {
 
 	fd, err := unix.FcntlInt(f.original.file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("file source: open the former %s: %w", f.at.path, err)
+		return nil, fmt.Errorf("file source: reopen %s: %w", f.at.path, err)
 	}
 
-	return os.NewFile(uintptr(fd), filepath.Join(filepath.Dir(f.at.path), "(former) "+filepath.Base(f.at.path))), nil // #nosec G115 -- it isn't negative
+	return os.NewFile(uintptr(fd), f.at.path), nil // #nosec G115 -- it isn't negative
 }
 
 // folderOf returns the device and the inode of the folder of a path, or zeros.

@@ -18,9 +18,11 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
+func (l *RotatedLog) keptPath() *keptPath { return l.source.findKept(l.claim.RouteUID, l.path) }
+
 // keptFiles returns the files that this node has seen at the log's path, and the index of the position's file, or -1.
 func (l *RotatedLog) keptFiles() (files []seenFile, own int) {
-	files = l.source.findKept(l.claim.RouteUID, l.path).look(l.source)
+	files = l.keptPath().look(l.source)
 	return files, l.indexOfOwn(files)
 }
 
@@ -116,19 +118,32 @@ func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, e
 
 	f, err := own.open()
 	if f == nil {
-		if err == nil && own.isUnread() && l.hasMissed(own.fileState) {
+		if err == nil && own.isUnread() && l.hasMissed(own.fileState) && own.mayBeginLike(l.at.id) {
 			err = l.unreadGap()
 		}
 
 		return false, err
 	}
 
-	if err := records.VerifyIdentity(f, l.at.id, l.source.Shared); err != nil {
+	// A file that was overwritten is no longer that of the position.
+	err = records.VerifyIdentity(f, l.at.id, l.source.Shared)
+	isOwn := err == nil
+	if errors.Is(err, records.ErrRewritten) {
+		err = nil
+	} else if isOwn && l.at.Sum.HasText() {
+		isOwn, err = l.source.hasText(ctx, f, l.at.trace())
+	}
+
+	if !isOwn || err != nil {
 		f.Close()
 		return false, err
 	}
 
 	return true, l.reopen(f, l.at.Position)
+}
+
+func (f *keptFile) mayBeginLike(id records.Identity) bool {
+	return len(f.head) == 0 || disk.HashOf(f.head[:min(id.HeadLen, f.id.HeadLen)]) == id.HeadHash
 }
 
 func (l *RotatedLog) reopen(f *os.File, at records.Position) error {
@@ -250,6 +265,7 @@ func (l *RotatedLog) withKept() connectors.Reader {
 		return l
 	}
 
+	l.lendFile()
 	return &keptLog{RotatedLog: l, pending: map[*keptFile]readFile{}}
 }
 
@@ -264,6 +280,8 @@ func (l *keptLog) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	batch, err := l.RotatedLog.Read(ctx)
+	l.lendFile()
+
 	switch state := l.IdleState(); {
 	case err == nil:
 		l.end = batch.End

@@ -47,6 +47,7 @@ type RotatedLog struct {
 	rest      fileRest   // of the file that is opened next
 
 	reopened *records.Reader // the last one of a kept file
+	file     *os.File        // of current
 
 	mu      sync.Mutex      // guards the fields below: only Read changes them, but Lag and Close use them
 	current *records.Reader // nil while there is no file to read
@@ -372,6 +373,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
+	l.file = f
 	return l.switchReader(next)
 }
 
@@ -387,7 +389,7 @@ func (l *RotatedLog) switchReader(next *records.Reader) error {
 
 	l.mu.Unlock()
 	if before != nil {
-		_ = before.Close() // it has only read
+		_ = l.closeReader(before) // it has only read
 	}
 
 	if closed {
@@ -436,5 +438,5 @@ func (l *RotatedLog) Close() error {
 		return nil
 	}
 
-	return l.current.Close()
+	return l.closeReader(l.current)
 }
