@@ -73,6 +73,9 @@ type SourceCapabilities struct {
 	// Changing: a range of positions may have other records, or other content, when it is read again. Its
 	// parts are never made again, but given up and promised anew. They need no NumberedPosition.
 	Changing bool
+	// Consumes: the source removes what is loaded, such as the files of a drop folder. After a reset, the same
+	// positions have other records, so earlier parts never cover them.
+	Consumes bool
 	// StartsAtEnd: a new route skips the records that exist already. A reset reads them.
 	StartsAtEnd bool
 	// StartsAtGroup: a new route starts at the offsets of its consumer group, if there are any. A reset ignores them.

@@ -222,7 +222,7 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 		return nil, &Refusal{
 			Route:  entry.Name,
 			Reason: fmt.Sprintf("cannot reset only partition %s: %s detects repeated records by the series of the whole route", partition, def.Spec.Output.Title()),
-			Hint:   "reset all partitions of the route",
+			Hint:   partitionResetHint(entry.Name, def, partition),
 		}
 	}
 
@@ -265,6 +265,21 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	return reset, c.restartPartition(ctx, entry.Name, partition)
+}
+
+// partitionResetHint says what works if the output refuses the reset of one partition.
+func partitionResetHint(name string, def definition, partition string) string {
+	hint := "reset all partitions of the route"
+	if def.sink.Repeat == route.RepeatByName {
+		hint = "give the output a new path and use --position earliest, which starts all partitions again"
+	}
+
+	if def.Spec.InputCapabilities().Consumes {
+		return hint // it would remove the records that a move skips
+	}
+
+	return fmt.Sprintf("to leave the others alone, skip forward with mqbctl checkpoint set %s %s NUMBER, "+
+		"if the input has records up to its position; otherwise %s", name, partition, hint)
 }
 
 // recreateRecord gives an empty record to a partition that has lost its own, or has left it in another store.
@@ -521,23 +536,29 @@ func (c *Catalog) epochAbove(ctx context.Context, entry Entry, partition string,
 // instead. It is "" if the outputs accept a new series.
 func (c *Catalog) ResetWarning(ctx context.Context, name string) (string, error) {
 	_, def, err := c.getDefinition(ctx, name)
-	if err != nil || def.Spec.ExistingParts == "skip" {
+	if err != nil {
 		return "", err
 	}
 
 	for _, leg := range def.Spec.Outputs() {
-		var withSkip string
-		switch sink := c.cfg.Registry.DeclaredOutput(leg).Sink; {
+		const orSkip = ", or first set existing_parts: skip to "
+
+		var alternative string
+		sink := c.cfg.Registry.DeclaredOutput(leg).Sink
+		switch ownsParts := sink.Repeat == route.RepeatByName && !sink.MatchesParts; {
+		case ownsParts && def.Spec.InputCapabilities().Consumes: // existing_parts can't help
+		case def.Spec.ExistingParts == "skip":
+			continue
 		case sink.Repeat == route.RepeatByTruncation:
-			withSkip = "append to them"
-		case sink.Repeat == route.RepeatByName && !sink.MatchesParts:
-			withSkip = "add only the records that they lack; that loses records if the input was created again"
+			alternative = orSkip + "append to them"
+		case ownsParts:
+			alternative = orSkip + "add only the records that they lack; that loses records if the input was created again"
 		default:
 			continue
 		}
 
 		return fmt.Sprintf("after this move, route %s stops at the files that it has written "+
-			"(give it a new path and use --position instead, or first set existing_parts: skip to %s)", name, withSkip), nil
+			"(give it a new path and use --position instead%s)", name, alternative), nil
 	}
 
 	return "", nil

@@ -67,7 +67,7 @@ func sourceCapabilities(c *Config) route.SourceCapabilities {
 	}
 
 	return route.SourceCapabilities{
-		StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Previewable: true,
+		StableIdentity: true, Resume: route.ResumeAtPosition, NumberedPosition: true, Previewable: true, Consumes: fileconfig.TakesFiles(c),
 		StartsAtEnd: c.StartsAtEnd(), EndsItself: true, LagInBytes: true, Locality: route.NodeLocal, Faithful: isBackup, TimeHint: timeHint,
 	}
 }

@@ -93,11 +93,7 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 
 	if there == nil || !there.SameLineage(own) {
 		if w.claim.Spec.ExistingParts != "skip" {
-			return nil, &connectors.Error{
-				Class: connectors.ClassForeign,
-				Err:   ForeignError(fmt.Sprintf("%s: route %s: %s %s", w.options.Sink, w.claim.Route, w.place, describeLineage(there, own))),
-				Hint:  "write to another directory; if the input still has the same records, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)",
-			}
+			return nil, w.foreignError(describeLineage(there, own))
 		}
 
 		if err := w.adoptPlace(ctx, there, own); err != nil {
@@ -105,7 +101,28 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 		}
 	}
 
-	return w.readAdoption(ctx, own)
+	covered, err := w.readAdoption(ctx, own)
+	position, _ := w.claim.Record.Position.Number()
+	if w.claim.Spec.InputCapabilities().Consumes && len(covered) > 0 && covered[len(covered)-1].Last >= position {
+		return nil, w.foreignError("holds earlier parts of partition " + w.claim.Partition.ID +
+			", so existing_parts: skip would skip new records, and the input would remove them")
+	}
+
+	return covered, err
+}
+
+// foreignError refuses the place because of what it holds.
+func (w *inventory) foreignError(holds string) error {
+	hint := "write to another directory; if the input still has the same records, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)"
+	if w.claim.Spec.InputCapabilities().Consumes {
+		hint = "write to another directory, in a route with --position keep; the parts here stay valid"
+	}
+
+	return &connectors.Error{
+		Class: connectors.ClassForeign,
+		Err:   ForeignError(fmt.Sprintf("%s: route %s: %s %s", w.options.Sink, w.claim.Route, w.place, holds)),
+		Hint:  hint,
+	}
 }
 
 // mayHaveOwner reports whether a writer of shared parts must leave the plain names to an owner. Owners

@@ -116,7 +116,12 @@ func (s *Source) identifyTaken(name, recorded string) (string, error) {
 
 	defer closeFiles(files)
 
-	id, err := records.ReadIdentity(files[0], s.Shared, records.HeadBytes)
+	headBytes := int64(records.HeadBytes)
+	if s.isBeingFilled(files[0], name) {
+		headBytes = 0 // its beginning may still change
+	}
+
+	id, err := records.ReadIdentity(files[0], s.Shared, headBytes)
 	return id.String(), err
 }
 

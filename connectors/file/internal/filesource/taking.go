@@ -14,7 +14,6 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/logging"
@@ -155,6 +154,11 @@ func (r *takingReader) step(ctx context.Context) (*message.Batch, error) {
 		}
 	}
 
+	if r.source.isBeingFilled(r.file.File, r.name) && r.file.isAtPath() {
+		r.state.Waits = waitsForWriter
+		return nil, errWaiting
+	}
+
 	if err := r.lookAtFile(); err != nil {
 		return nil, r.closeIfChanged(err)
 	}
@@ -199,7 +203,7 @@ func (r *takingReader) openFile() (err error) {
 	case isMissing && !r.at.AtEnd && len(files) > 0 && r.at.Record == 0 && commitsAtomically(r.claim.Spec):
 		return errCorrected
 	case isMissing && !r.at.AtEnd:
-		return disk.GapError(fmt.Errorf("%s was deleted or replaced before it was read to its end: the position is record %d at byte %d", r.name, r.at.Record, r.at.Offset))
+		return r.gapError(fmt.Errorf("deleted or replaced before it was read to its end: the position is record %d at byte %d", r.at.Record, r.at.Offset))
 	case own < 0 && (!isMissing || len(files) > 0) && r.resumeLingering(): // a missing file may be on an empty mount
 		return nil
 	case len(files) == 0 && len(r.lingering.files) > 0:
@@ -221,6 +225,16 @@ func (r *takingReader) openFile() (err error) {
 	r.lingering.forget(r.file)
 
 	return nil
+}
+
+// gapError says what happened to the file of the position.
+func (r *takingReader) gapError(happened error) error {
+	return &connectors.Error{
+		Class: connectors.ClassGap,
+		Err:   fmt.Errorf("%w: %s was %w", connectors.ErrGap, r.name, happened),
+		Hint: "put the original file back, or reset the position of this partition; an output of parts needs a new path and --position earliest instead; " +
+			"a corrected file is then loaded from its beginning, which repeats the rows that the output has of the original",
+	}
 }
 
 // commitsAtomically reports whether the output has no record that the position doesn't cover.
@@ -314,7 +328,7 @@ func (r *takingReader) readFile(ctx context.Context) (*message.Batch, error) {
 
 	switch {
 	case errors.Is(err, errLookAgain) && batch != nil && !isTrial:
-		return nil, disk.GapError(fmt.Errorf("%s was %w while it was read", r.name, records.ErrRewritten))
+		return nil, r.gapError(fmt.Errorf("%w while it was read", records.ErrRewritten))
 	case err != nil:
 		return nil, r.closeIfChanged(err)
 	case batch != nil:

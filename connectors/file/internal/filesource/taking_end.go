@@ -118,7 +118,7 @@ func (r *takingReader) takeFile() error {
 		return nil
 	}
 
-	if !r.isStillEnded() {
+	if r.source.isBeingFilled(f.File, r.name) || !r.isStillEnded() {
 		return nil
 	}
 

@@ -1,6 +1,7 @@
 package filesource
 
 import (
+	"os"
 	"path/filepath"
 	"time"
 
@@ -42,6 +43,23 @@ func (s *Source) watchUploads(partitions []connectors.Partition) {
 // no checkpoint, and takes nothing.
 func (r *takingReader) isGuessing() bool {
 	return !r.source.Config.CompleteFiles && r.source.Config.UnchangedFor == 0 && r.claim.Key != ""
+}
+
+// isBeingFilled reports whether an upload has set the size of f first, and hasn't reached its end. Its content
+// would change after it was read. Fewer than eight zeros may be the end of a row in UTF-32, or of a gzip member.
+func (s *Source) isBeingFilled(f *os.File, name string) bool {
+	if s.Config.CompleteFiles || s.Config.UnchangedFor > 0 {
+		return false
+	}
+
+	info, err := f.Stat()
+	if err != nil {
+		return false // the next read reports it
+	}
+
+	var tail [8]byte
+	_, err = f.ReadAt(tail[:], info.Size()-int64(len(tail))) // fails if the file is shorter
+	return err == nil && tail == [8]byte{} && s.FindWriter(f, name) == WriterActive
 }
 
 // mayGrowUnseen reports whether only time can tell that the writer of a file has finished.
