@@ -2,6 +2,7 @@ package filesource
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -60,13 +61,20 @@ func (s *Source) listLog(path string) (live *logFile, rotated []logFile, err err
 		return live, nil, err
 	}
 
-	// A listing during a rotation may miss a file, so it counts only if the next one is the same.
-	rotated, err = s.listRotated(path)
-	if err == nil && !slices.EqualFunc(first, rotated, func(a, b logFile) bool { return a.path == b.path && os.SameFile(a.info, b.info) }) {
-		err = errMoved
+	// A listing during a rotation may miss a file, so it counts only if the next one is the same. A file with
+	// another time may be a new one with the same inode, so that takes one more listing.
+	isSame := func(a, b logFile) bool { return a.path == b.path && os.SameFile(a.info, b.info) }
+	for range 2 {
+		if rotated, err = s.listRotated(path); err != nil || !slices.EqualFunc(first, rotated, isSame) {
+			return live, nil, cmp.Or(err, errMoved)
+		}
+
+		if slices.EqualFunc(first, rotated, func(a, b logFile) bool { return a.modified() == b.modified() }) {
+			break
+		}
 	}
 
-	return live, rotated, err
+	return live, rotated, nil
 }
 
 // listRotated looks beside the path, and beside the file that it links to. The kubelet rotates only the latter.

@@ -58,7 +58,7 @@ func (l *RotatedLog) seesOthers() bool { return l.claim.RecordOf != nil && !l.so
 
 // mayBeAsked reports whether another partition may meet a file that this one has read.
 func (l *RotatedLog) mayBeAsked() bool {
-	return l.source.glob != "" && (len(l.at.Log.Shapes) > 0 || len(parseRotated(filepath.Base(l.path))) > 0)
+	return len(l.at.Log.Shapes) > 0 || l.source.glob != "" && len(parseRotated(filepath.Base(l.path))) > 0
 }
 
 // positionOf returns the committed position of the other partition at a path. It has no file if there is none.
@@ -261,6 +261,15 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 
 	if _, err := file.check(func(*os.File) (bool, error) { return true, nil }); err != nil {
 		return verdict{}, err // the listing may be that of an empty mount
+	}
+
+	// The log doesn't continue in a file that another partition has begun.
+	if view.own >= 0 && view.files[view.own].path != file.path && view.files[view.own].match != otherText && !at.Log.hasShape(view.files[view.own].name) {
+		own := &view.files[view.own]
+		isTaken, err := own.check(func(f *os.File) (hasRead bool, err error) { _, hasRead, err = l.findRival(ctx, f, own); return })
+		if isTaken || err != nil {
+			return guess, err
+		}
 	}
 
 	index := slices.IndexFunc(view.files, func(listed logFile) bool { return listed.path == file.path })

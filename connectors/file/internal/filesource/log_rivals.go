@@ -45,7 +45,8 @@ func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
 
 // awaitRival returns errUndecided for a few seconds after it first hears of a partition that has claimed a file, and hasn't committed.
 func (l *RotatedLog) awaitRival(rival string) error {
-	if rival == "" || !l.hasPatience(l.source.commitTime) {
+	// A run that ends doesn't wait. If it has seen the log's file leave the path, the next one decides.
+	if rival == "" || !l.hasPatience(l.source.commitTime) && (!l.endsAtEnd() || !l.sawAtPath) {
 		return nil
 	}
 
@@ -85,7 +86,7 @@ func (l *RotatedLog) hasFinished(ctx context.Context, f *os.File, file *logFile)
 	return false, nil
 }
 
-// takeRest reports whether f has more text than another partition has finished it with. This one then begins after that text.
+// takeRest reports whether f has text that a partition has not finished it with. If it has grown, this one begins after that text.
 func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, finished fileTrace) (bool, error) {
 	if !finished.Sum.HasText() || file.name.isPlain && file.info.Size() == finished.Sum.End {
 		return false, nil
@@ -96,7 +97,7 @@ func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, fi
 		l.rest = fileRest{file.info, finished.Sum}
 	}
 
-	return match == longerText, err
+	return match != sameText, err // a file that was overwritten is read from its beginning
 }
 
 // fileRest is the text of a file that follows what another partition has read.

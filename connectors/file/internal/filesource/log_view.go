@@ -145,10 +145,10 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 			return false, nil
 		}
 
-		// A new shape needs more than a header. And a copy is made before the lines that it lacks.
+		// A header proves nothing. And a copy is made before the lines that it lacks, unless it was compressed later.
 		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
 		file.shortSum = sum
-		return at.Log.hasShape(file.name) || head.HasRecord && file.modified() <= at.Log.Modified, err
+		return (head.HasRecord || sum.Zeros > 0) && (at.Log.hasShape(file.name) || file.modified() <= at.Log.Modified), err
 	case v.live != nil || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
 		return true, nil
 	}

@@ -37,6 +37,7 @@ type RotatedLog struct {
 	isBusy        bool  // see IdleState
 	isCopy        bool  // current is a copy of the position's file
 	wasFinished   bool  // this run has read the position's file to its end after it had left the path
+	sawAtPath     bool  // this run has read a file at the path
 	hasLeftFolder bool  // that file was moved to another folder
 	openedAt      int64 // when current had last been written to before it was opened
 	latest        int64 // limits at.Log.Modified
@@ -369,7 +370,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	if f.Name() == l.path {
-		l.guessedAt = time.Time{}
+		l.guessedAt, l.sawAtPath = time.Time{}, true
 	}
 
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
