@@ -167,7 +167,7 @@ func (j *Judge) applyRulesTo(account *account) {
 			case !next.isNumbered || next.isGone:
 			case account.last != "" && bytes.HasPrefix(next.text, old.text[:end]):
 				j.admit(next, SameText, end)
-			case j.isOverwritten(i) && len(next.text) < end && bytes.HasPrefix(next.text, old.text[:head]):
+			case j.isOverwritten(i) && len(next.writtenText()) < end && bytes.HasPrefix(next.text, old.text[:head]):
 				j.admit(next, ShortCopy, end)
 			case account.isOldRelease && bytes.HasPrefix(next.text, old.text[:head]):
 				j.admit(next, NoChecksum, end)

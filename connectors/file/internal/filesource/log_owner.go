@@ -85,6 +85,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 
 	var waitsFor, repeated string
 	var isLost bool
+	l.rest = fileRest{}
 	for _, name := range parseRotated(filepath.Base(f.Name())) {
 		verdict, err := l.judgeFile(ctx, f, &logFile{source: l.source, path: f.Name(), info: info, name: name})
 		if err != nil || verdict.isOthers {
@@ -101,6 +102,10 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 
 		// A claim names only the first file of a partition, so others can't see that it has begun a later one.
 		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
+	}
+
+	if l.rest.rival != "" && l.hasPatience(l.source.patience) {
+		waitsFor = l.rest.rival
 	}
 
 	switch {

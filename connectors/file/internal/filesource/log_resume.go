@@ -174,13 +174,13 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 }
 
 // leavesRestOf reports whether a finished partition leaves a compressed file alone. The partition of that file
-// reads what follows the position, see isReadAt. And under another number, it may be just another export.
+// reads what follows the position, see isReadAt.
 func (l *RotatedLog) leavesRestOf(file *logFile) bool {
 	if !l.at.AtEnd || !l.at.Sum.HasText() || file.name.isPlain || filepath.Ext(l.path) == file.name.packing {
 		return false
 	}
 
-	return file.path != l.path+file.name.packing || l.seesOthers() && l.source.partitionAt(file.path) != ""
+	return l.seesOthers() && l.source.partitionAt(file.path) != ""
 }
 
 // isExcused reports whether the file of the position may be gone without a gap: it was finished, or it was never this partition's.

@@ -94,7 +94,7 @@ func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, fi
 
 	match, _, err := l.source.compareText(ctx, f, finished)
 	if match == longerText && (l.rest.file == nil || !os.SameFile(l.rest.file, file.info) || l.rest.after.End < finished.Sum.End) {
-		l.rest = fileRest{file.info, finished.Sum}
+		l.rest = fileRest{file: file.info, after: finished.Sum}
 	}
 
 	return match != sameText, err // a file that was overwritten is read from its beginning
@@ -104,6 +104,7 @@ func (l *RotatedLog) takeRest(ctx context.Context, f *os.File, file *logFile, fi
 type fileRest struct {
 	file  fs.FileInfo
 	after records.Checksum
+	rival string // may still read the rest, if it has the original open
 }
 
 // findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
@@ -146,12 +147,17 @@ func (l *RotatedLog) isReadAt(ctx context.Context, f *os.File, file *logFile, ea
 			continue
 		}
 
-		// A partition that was at the end of its file may retire when that is compressed.
-		if i == len(at.Log.Finished) && (!at.AtEnd || l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
+		// A partition that was at the end of its file may retire when that is compressed. Only the file's own partition steps in.
+		isCurrent := i == len(at.Log.Finished)
+		if isCurrent && (!at.AtEnd || file.path != l.path || l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
 			return true, nil
 		}
 
 		hasRest, err := l.takeRest(ctx, f, file, trace)
+		if hasRest && isCurrent {
+			l.rest.rival = earlier
+		}
+
 		return !hasRest, err
 	}
 
@@ -161,6 +167,10 @@ func (l *RotatedLog) isReadAt(ctx context.Context, f *os.File, file *logFile, ea
 // isLaterName reports whether f is a file that was at an earlier path.
 func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile, earlier string, trace fileTrace) (bool, error) {
 	s := l.source
+	if earlier == file.path && s.isSame(f, trace.ID) && !s.hasInodeOf(f, trace) {
+		return s.hasText(ctx, f, trace) // as in verifyOwn
+	}
+
 	if isMoved, err := s.isMoved(ctx, f, trace); !isMoved || s.isSame(f, trace.ID) {
 		return isMoved, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/logging"
 )
 
@@ -161,6 +162,10 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 
 	isOwnPacked := l.wasFinished // one file that can't be read may be the finished one
 	for _, file := range slices.Concat(view.files, view.others) {
+		if err := l.awaitClaim(ctx, &file); err != nil {
+			return err
+		}
+
 		if file.modified() <= l.at.Log.Modified || !l.at.Log.hasShape(file.name) && (view.live == nil || l.source.partitionAt(file.path) != "") {
 			continue
 		}
@@ -191,6 +196,22 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 	}
 
 	return err
+}
+
+// awaitClaim returns errUndecided while a file that may follow an empty log is left to a partition that hasn't
+// claimed it. If it is compressed before that, nobody else would report it.
+func (l *RotatedLog) awaitClaim(ctx context.Context, file *logFile) error {
+	if !l.at.wasEmpty() || file.info.Size() == 0 || !l.seesOthers() || l.source.partitionAt(file.path) == "" {
+		return nil
+	}
+
+	at, err := l.positionOf(ctx, file.path)
+	if err != nil || at.hasFile() || !l.hasPatience(l.source.patience) {
+		return err
+	}
+
+	l.waiting = idle.State{IsBusy: true}
+	return errUndecided
 }
 
 func (l *RotatedLog) hasGrownAt(path string) bool {

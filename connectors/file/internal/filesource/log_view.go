@@ -149,11 +149,11 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
 		file.shortSum = sum
 		return (head.HasRecord || sum.Zeros > 0) && (at.Log.hasShape(file.name) || file.modified() <= at.Log.Modified), err
-	case v.live != nil || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
+	case v.live != nil && (!file.name.isPlain || birthTime(f) <= changeTime(v.live.path)) || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
 		return true, nil
 	}
 
-	// The name has gone, and nothing of its file was left to read. Its partition may have retired, so it leaves further records
+	// The name has gone or was reused before the copy was made, and nothing was left to read. The log may sleep, so it leaves further records
 	// to the partition of the copy. Without a checksum, a plain file is more likely another export.
 	if !file.name.isPlain && at.Log.hasShape(file.name) || at.Offset > 0 && match == sameText && (!file.name.isPlain || !at.lacksSum) {
 		return true, nil

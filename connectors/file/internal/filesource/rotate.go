@@ -322,7 +322,9 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	claim, isNext := l.claim, at.Offset == 0
 	claim.Record.Source, at.File = "", ""
 	if at.Offset > 0 && view != nil && index < len(view.files) {
-		at.Sum = cmp.Or(view.files[index].shortSum, at.Sum)
+		if short := view.files[index].shortSum; short.HasText() {
+			at.Offset, at.Sum = min(at.Offset, short.End), short
+		}
 	}
 
 	var next *records.Reader
