@@ -269,7 +269,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	// The log doesn't continue in a file that another partition has begun.
-	if view.own >= 0 && view.files[view.own].path != file.path && view.files[view.own].match != otherText && !at.Log.hasShape(view.files[view.own].name) {
+	if view.own >= 0 && view.files[view.own].path != file.path && !at.Log.hasShape(view.files[view.own].name) {
 		own := &view.files[view.own]
 		isTaken, err := own.check(func(f *os.File) (hasRead bool, err error) { _, hasRead, err = l.findRival(ctx, f, own); return })
 		if isTaken || err != nil {
@@ -286,9 +286,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	case hasShape && !fits:
 		return verdict{}, nil
 	case view.leftCopy != nil && view.leftCopy.path == file.path && at.Offset > 0:
-		hasRest, err := l.takeRest(ctx, f, file, at.trace())
-		guess.repeats = !hasRest
-		return guess, err
+		return l.judgeLeftCopy(ctx, f, view.leftCopy, log, at)
 	case view.own < 0:
 		return guess, nil // the log has ended, or its run is ahead of its checkpoint
 	case index >= view.first:
@@ -300,6 +298,17 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	}
 
 	return verdict{}, nil
+}
+
+// judgeLeftCopy decides about a file with the text of a log that won't continue in it. Without a checksum, a plain
+// file is more likely another export.
+func (l *RotatedLog) judgeLeftCopy(ctx context.Context, f *os.File, file *logFile, log string, at logPosition) (verdict, error) {
+	if file.match != longerText && (!at.lacksSum || !file.name.isPlain) {
+		return verdict{isOthers: true}, nil
+	}
+
+	hasRest, err := l.takeRest(ctx, f, file, at.trace())
+	return verdict{waitsFor: log, isGuess: true, repeats: !hasRest}, err
 }
 
 // judgeBesideLog decides about f while the file of the log's position is at its path. f can only be a copy, after which the log may be emptied.

@@ -348,3 +348,45 @@ func TestARotatedFileThatIsUnpackedIsNotReadAgain(t *testing.T) {
 	f.remove("app-1.log.gz")
 	f.expect(map[string]int64{"app.log": 2})
 }
+
+func TestDatedExportsAreReadAfterTheirLatestNameHasGone(t *testing.T) {
+	t.Parallel()
+	for name, makeLatest := range map[string]func(from, to string) error{
+		"link": os.Symlink,
+		"copy": func(_, to string) error { return os.WriteFile(to, []byte("a\n"), 0o600) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newExportFolder(t, "*.csv")
+			f.add("orders-2027-01-10.csv", "a\n")
+			want := map[string]int64{"orders-2027-01-10.csv": 1}
+			f.expect(want)
+
+			must(t, makeLatest(filepath.Join(f.dir, "orders-2027-01-10.csv"), filepath.Join(f.dir, "orders.csv")))
+			want["orders.csv"] = 1
+			f.expect(want)
+			f.remove("orders.csv")
+			f.expect(want)
+
+			f.add("orders-2027-01-11.csv", "b\n")
+			want["orders-2027-01-11.csv"] = 1
+			f.expect(want)
+		})
+	}
+}
+
+func TestAnExportThatWasReadOnItsOwnIsNoGapInALog(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("orders.csv", "a\n")
+	f.expect(map[string]int64{"orders.csv": 1})
+	f.rename("orders.csv", "orders-2027-01-10.csv")
+	f.add("orders.csv", "b\n")
+	f.expect(map[string]int64{"orders.csv": 2})
+	f.add("orders-2027-01-12.csv", "c\n")
+	f.expect(map[string]int64{"orders.csv": 2, "orders-2027-01-12.csv": 1})
+
+	f.add("new", "d\n")
+	f.rename("new", "orders.csv")
+	f.expect(map[string]int64{"orders.csv": 3, "orders-2027-01-12.csv": 1})
+}

@@ -1,6 +1,7 @@
 package filesource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,6 +171,10 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 			continue
 		}
 
+		if view.leftCopy != nil && view.leftCopy.path == file.path {
+			continue
+		}
+
 		if file.name.isForeign() && isOwnPacked {
 			isOwnPacked = false
 			continue
@@ -178,8 +183,10 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 		if f, err := view.openUnlessRedundant(ctx, &file); err != nil {
 			return err
 		} else if f != nil {
-			f.Close()
-			return missed(file.path)
+			_, hasRead, err := l.findRival(ctx, f, &file)
+			if f.Close(); !hasRead {
+				return cmp.Or(err, missed(file.path))
+			}
 		}
 	}
 

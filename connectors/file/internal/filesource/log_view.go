@@ -153,9 +153,9 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		return true, nil
 	}
 
-	// The name has gone or was reused before the copy was made, and nothing was left to read. The log may sleep, so it leaves further records
-	// to the partition of the copy. Without a checksum, a plain file is more likely another export.
-	if !file.name.isPlain && at.Log.hasShape(file.name) || at.Offset > 0 && match == sameText && (!file.name.isPlain || !at.lacksSum) {
+	// The name has gone, or was reused before the copy was made, and nothing was left to read. The log may
+	// sleep or have retired, so it leaves the copy and all later files to their own partitions.
+	if !file.name.isPlain && at.Log.hasShape(file.name) {
 		return true, nil
 	}
 
