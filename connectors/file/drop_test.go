@@ -235,6 +235,22 @@ func TestPositionOfAnEarlierReleaseContinues(t *testing.T) {
 	})
 }
 
+func TestFileThatWasLoadedInPlaceContinuesInADropFolder(t *testing.T) {
+	t.Parallel()
+	d := newDropFolder(t, "csv", Config{})
+	d.send("a", "b")
+	must(t, d.claim().load())
+	write(t, d.name, "c\n")
+
+	d.cfg.Delete, d.cfg.CompleteFiles = true, true
+	if strings.Contains(string(d.record.Position.Token), `"born"`) {
+		d.claim().follow()
+		d.wantLoaded("a", "b", "c")
+	} else if err := d.claim().load(); !errors.Is(err, connectors.ErrGap) {
+		t.Errorf("without a creation time: %v", err)
+	}
+}
+
 func TestAbsenceOfASingleFile(t *testing.T) {
 	t.Parallel()
 	d := newDropFolder(t, "csv", deleting)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 )
 
@@ -253,9 +254,12 @@ func TestEndedPositionWithoutASealKeepsAFileThatLooksAlike(t *testing.T) {
 		d.send("a")
 		batch, err := d.claim().reader.Read(d.Context())
 		must(d, err)
-		d.record.Position = batch.End
+		at, err := records.ParsePosition(batch.End)
+		must(d, err)
 		batch.Release()
 
+		at.Sum = records.Checksum{} // 0.2.0 stored neither that nor the creation time
+		d.record.Position = at.Encode()
 		d.cfg.Delete, d.cfg.Path = true, d.name
 		wantFailure(d.T, d.claim().load(), connectors.ClassGap, "cannot tell whether")
 		d.wantFiles(1)

@@ -237,9 +237,9 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 		}
 	}
 
-	// Without proof, the name and the time count only for files of which the log may have no trace.
+	// Without proof, the name and the time count only if the log may have no trace of the file. By then it is clearly a log.
 	fits := hasShape && file.modified() >= since
-	isLogs := fits && (file.name.shape == "" || file.modified() <= at.Log.listedSince())
+	isLogs := fits && (file.name.shape == "" || !at.Log.isComplete())
 	wait, guess := verdict{waitsFor: log}, verdict{waitsFor: log, isGuess: true}
 	if fits && !isLogs && !file.name.isPlain {
 		if text, err := s.sumText(ctx, f, math.MaxInt64); text.IsTorn || err != nil {
@@ -300,10 +300,10 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 	return verdict{}, nil
 }
 
-// judgeLeftCopy decides about a file with the text of a log that won't continue in it. Without a checksum, a plain
+// judgeLeftCopy decides about a file with the text of a log that won't continue in it. Without a checksum, the
 // file is more likely another export.
 func (l *RotatedLog) judgeLeftCopy(ctx context.Context, f *os.File, file *logFile, log string, at logPosition) (verdict, error) {
-	if file.match != longerText && (!at.lacksSum || !file.name.isPlain) {
+	if file.match != longerText && !at.lacksSum {
 		return verdict{isOthers: true}, nil
 	}
 

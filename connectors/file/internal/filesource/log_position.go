@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"math"
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -83,7 +82,7 @@ func (p logPosition) hasFile() bool { return p.id != records.Identity{} }
 func (p logPosition) wasEmpty() bool { return p.id.HeadLen == 0 && p.Log.Modified > 0 }
 
 func (p logPosition) trace() fileTrace {
-	trace := fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, Modified: p.Log.Modified, TrustsHead: p.lacksSum, offset: p.Offset}
+	trace := fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, TrustsHead: p.lacksSum, offset: p.Offset}
 	if p.Record == 0 && p.Log.Born == p.claim.Born {
 		trace.Sum = p.claim.Sum
 	}
@@ -95,18 +94,8 @@ func (m *logMemory) addFinished(file fileTrace, limit int) {
 	m.Finished = append(m.Finished[max(len(m.Finished)+1-limit, 0):], file)
 }
 
-// listedSince returns a time after which each file of the log is in Finished, or is yet to be finished. A compressed
-// file may have the time of its compression, so the older half of the list is a margin.
-func (m logMemory) listedSince() int64 {
-	switch {
-	case len(m.Finished) == maxFinished:
-		return m.Finished[maxFinished/2].Modified
-	case m.ListsAll:
-		return 0
-	}
-
-	return math.MaxInt64
-}
+// isComplete reports whether Finished has all files of the log's shapes that it has left.
+func (m logMemory) isComplete() bool { return m.ListsAll && len(m.Finished) < maxFinished }
 
 // hasShape reports whether names of this shape are those of the log's files.
 func (m logMemory) hasShape(name rotatedName) bool {

@@ -19,8 +19,7 @@ type fileTrace struct {
 	ID   records.Identity `json:"file"`
 	Born int64            `json:"born,omitempty"`
 	// Sum has no text if the file had no record, or if an older release began it.
-	Sum      records.Checksum `json:"sum,omitzero"`
-	Modified int64            `json:"modified,omitempty"`
+	Sum records.Checksum `json:"sum,omitzero"`
 
 	// TrustsHead lets the first 4 KiB stand in for a Sum without text.
 	TrustsHead bool `json:"trusts_head,omitempty"`

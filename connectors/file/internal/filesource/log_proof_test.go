@@ -390,3 +390,20 @@ func TestAnExportThatWasReadOnItsOwnIsNoGapInALog(t *testing.T) {
 	f.rename("new", "orders.csv")
 	f.expect(map[string]int64{"orders.csv": 3, "orders-2027-01-12.csv": 1})
 }
+
+func TestAnOldRotatedFileWithANewTimeIsNotReadAgain(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "app*")
+	f.source.patience = 0
+	f.add("app.log", "0\n")
+	f.expect(map[string]int64{"app.log": 1})
+	for n := range maxFinished + 2 {
+		f.rename("app.log", "app-"+day(n)+".log")
+		f.add("app.log", fmt.Sprintln(n+1))
+		f.expect(map[string]int64{"app.log": int64(n + 2)})
+	}
+
+	f.add("app-"+day(0)+".log.gz", string(compress([]byte("0\n"))))
+	f.remove("app-" + day(0) + ".log")
+	f.expect(map[string]int64{"app.log": maxFinished + 3})
+}

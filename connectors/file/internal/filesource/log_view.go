@@ -155,7 +155,7 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 
 	// The name has gone, or was reused before the copy was made, and nothing was left to read. The log may
 	// sleep or have retired, so it leaves the copy and all later files to their own partitions.
-	if !file.name.isPlain && at.Log.hasShape(file.name) {
+	if !file.name.isPlain && (at.Log.hasShape(file.name) || at.lacksSum && at.Offset > 0) {
 		return true, nil
 	}
 

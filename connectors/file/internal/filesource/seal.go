@@ -70,6 +70,18 @@ func (s seal) continues(f *os.File, earlier seal) (bool, error) {
 	return tail == earlier.tail, err
 }
 
+// isOwnFile reports whether f is the file of the position. If the route used to leave its files in place, that has proof instead of a seal.
+func (r *takingReader) isOwnFile(f *os.File) (bool, error) {
+	at, err := parseLogPosition(r.claim.Record)
+	if err == nil && r.at.Seal == "" && at.Log.Born != 0 && at.Log.Born == birthTime(f) && r.source.isSame(f, at.id) {
+		if isOwn, err := r.source.hasText(r.life, f, at.trace()); isOwn || err != nil {
+			return isOwn, err
+		}
+	}
+
+	return isFileOf(f, r.at, f.Name() != r.name)
+}
+
 // isFileOf reports whether f is the file of a position. If that file was read to its end, it may have been taken
 // away without a commit. Then only its times tell it from an equal file that was sent again, and doubt is a gap.
 func isFileOf(f *os.File, at records.Position, isAside bool) (bool, error) {

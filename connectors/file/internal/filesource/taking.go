@@ -191,7 +191,7 @@ func (r *takingReader) openFile() (err error) {
 	hasName := r.at.File != "" && r.at.File != noFile && !r.isTaken
 	own := slices.IndexFunc(files, func(f *os.File) (isOwn bool) {
 		if hasName && err == nil {
-			isOwn, err = isFileOf(f, r.at, f.Name() != r.name)
+			isOwn, err = r.isOwnFile(f)
 		}
 
 		return isOwn
