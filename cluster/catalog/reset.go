@@ -278,8 +278,8 @@ func partitionResetHint(name string, def definition, partition string) string {
 		return hint // it would remove the records that a move skips
 	}
 
-	return fmt.Sprintf("to leave the others alone, skip forward with mqbctl checkpoint set %s %s NUMBER, "+
-		"if the input has records up to its position; otherwise %s", name, partition, hint)
+	return fmt.Sprintf("to lose nothing, %s; to leave the others alone, skip forward with mqbctl checkpoint set %s %s NUMBER, "+
+		"if the input has records up to its position; after a gap in a file, that skips the first NUMBER records of the new file", hint, name, partition)
 }
 
 // recreateRecord gives an empty record to a partition that has lost its own, or has left it in another store.

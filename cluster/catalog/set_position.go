@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/lease"
@@ -29,10 +30,6 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 		return nil, at, err
 	}
 
-	if at, err = c.resolvePosition(ctx, entry, def, partition, value); err != nil {
-		return nil, at, err
-	}
-
 	// Each Swap checks the record that it replaces. Nothing checks those of a dry run, and an operator decides by them.
 	ctx = withDryRun(ctx, dryRun)
 	reading := ctx
@@ -43,6 +40,10 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 	err = c.withStore(ctx, def.Spec, func(store checkpoint.Store) error {
 		all, err := c.listRecords(reading, store, entry.Route.UID)
 		if err != nil {
+			return err
+		}
+
+		if at, err = c.resolvePosition(withRecords(ctx, entry, all), entry, def, partition, value); err != nil {
 			return err
 		}
 
@@ -108,6 +109,18 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 		return c.restartPartition(ctx, entry.Name, partition)
 	})
 	return before, at, err
+}
+
+// withRecords tells a source where the partitions of the route's series are.
+func withRecords(ctx context.Context, entry Entry, all []Checkpoint) context.Context {
+	records := map[string]checkpoint.Record{}
+	for _, cp := range all {
+		if cp.Leg == route.LegOut && cp.Record.Series == entry.Route.Series {
+			records[cp.Partition] = cp.Record
+		}
+	}
+
+	return seekfrom.With(ctx, records)
 }
 
 // findLostRecord returns an empty record for a partition that has claimed one in store. Otherwise it returns notFound.

@@ -4,12 +4,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/message"
 )
 
 // beginUpload returns the next part of an upload in place, whose writer the kernel doesn't show.
@@ -268,6 +272,32 @@ func TestEndedPositionWithoutASealKeepsAFileThatLooksAlike(t *testing.T) {
 		d.claim().follow()
 		d.wantLoaded("a")
 		d.wantFiles(0)
+	})
+}
+
+func TestPositionIsSetByTheNumbersOfAllFilesOfAName(t *testing.T) {
+	eachDropKind(t, deleting, func(d *dropFolder) {
+		seek := func(number int64) (message.Position, error) {
+			ctx := seekfrom.With(d.Context(), map[string]checkpoint.Record{d.partition().ID: d.record})
+			return d.source().Seek(ctx, d.partition(), strconv.FormatInt(number, 10))
+		}
+
+		d.send("a")
+		d.claim().follow()
+		d.send("b", "c", "d", "e", "f", "g")
+
+		// The second file begins at 3. The first step enters it, and the others move inside it.
+		for _, number := range []int64{4, 6, 5} {
+			at, err := seek(number)
+			must(d, err)
+			d.record.Position = at
+		}
+
+		_, err := seek(2)
+		wantFailure(d.T, err, connectors.ClassPermanent, "begins at record 3")
+
+		d.claim().follow()
+		d.wantLoaded("a", "d", "e", "f", "g")
 	})
 }
 

@@ -22,7 +22,7 @@ var floors = [][]string{
 	{"db", "sqlconns"},
 	{"lease"},
 	{"checkpoint", "outage"},
-	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget", "recordmove", "restored"},
+	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget", "recordmove", "restored", "seekfrom"},
 	{"crypt", "folders", "replica", "tracing", "typed"},
 	{"connectors", "middleware"},
 	{"actors"},
