@@ -96,11 +96,31 @@ func TestRefusedResetOfAPartitionSaysHowToSkipForward(t *testing.T) {
 	p.run("old", "")
 
 	p.send("a", "3\n4\n")
-	if r := p.checkpoint("reset", "r", "--partition", "local/a"); !strings.Contains(r.err, "mqbctl checkpoint set r local/a NUMBER") {
+	if r := p.checkpoint("reset", "r", "--partition", "local/a"); !strings.Contains(r.err, "mqbctl checkpoint set r local/a NUMBER") ||
+		!strings.Contains(r.err, "hint: to lose nothing, give the output a new path") || !strings.Contains(r.err, "skips the first NUMBER records of the new file") {
 		t.Errorf("%+v", r)
 	}
 
 	p.checkpoint("set", "r", "local/a", "1")
 	p.run("old", "")
 	p.wantValues("1 2 4")
+}
+
+func TestSetSkipsOnlyTheRecordThatAnErrorNames(t *testing.T) {
+	t.Parallel()
+	for keys, bad := range map[string]int{"complete_files: true": 3, "delete: true, complete_files: true": 5} {
+		p := partsRoute{t, t.TempDir(), keys}
+		p.send("a", "1\n2\n")
+		p.run("old", "")
+
+		p.send("a", "3\nx\n4\n5\n6\n7\n8\n")
+		if r := p.checkpoint("set", "r", "local/a", "1"); !strings.Contains(r.err, "cannot go back to record 1") {
+			t.Errorf("%s: %+v", keys, r)
+		}
+
+		wantFailure(t, p.run("old", ""), 1, fmt.Sprintf("record %d ", bad))
+		p.checkpoint("set", "r", "local/a", fmt.Sprint(bad+1))
+		p.run("old", "")
+		p.wantValues("1 2 3 4 5 6 7 8")
+	}
 }

@@ -159,8 +159,7 @@ func (s *Source) startOfFile(ctx context.Context, p connectors.Partition, from c
 	}
 
 	count, offset := int64(-1), int64(0)
-	from.Position = start(at.Record)
-	err := s.scan(ctx, p, from, func(b *message.Batch) bool {
+	err := s.scan(ctx, p, checkpoint.Record{Position: start(at.Record), Source: from.Source}, func(b *message.Batch) bool {
 		end, err := records.ParsePosition(b.End)
 		if err != nil || end.Offset < offset { // that is the next file
 			return true
@@ -178,7 +177,10 @@ func (s *Source) startOfFile(ctx context.Context, p connectors.Partition, from c
 
 		return offset >= at.Offset
 	})
-	if err == nil && (count < 0 || count > at.Record) || errors.Is(err, connectors.ErrEndOfInput) {
+	switch {
+	case errors.Is(err, connectors.ErrGap): // the file is finished and gone, so the next one begins here
+		return from.Position, nil
+	case err == nil && (count < 0 || count > at.Record), errors.Is(err, connectors.ErrEndOfInput):
 		err = unsettledError(p.ID, fmt.Sprintf("the records before record %d cannot be counted", at.Record))
 	}
 
