@@ -24,6 +24,11 @@ func (r *Reader) checkStart(ctx context.Context) error {
 		return err
 	}
 
+	// The file may have been overwritten while we waited, by one with the same head.
+	if r.wasAtEnd && r.sum.HasText() && r.position.Offset == r.sum.End && r.isPlainFile() {
+		r.positionChecked = false
+	}
+
 	if !r.positionChecked && r.position.Offset > r.sum.Zeros && !r.position.Unterminated {
 		if err := r.checkDelimiter(ctx); err != nil {
 			return err

@@ -407,3 +407,19 @@ func TestAnOldRotatedFileWithANewTimeIsNotReadAgain(t *testing.T) {
 	f.remove("app-" + day(0) + ".log")
 	f.expect(map[string]int64{"app.log": maxFinished + 3})
 }
+
+func TestAnOpenFileThatIsOverwrittenGivesNoHalfLine(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(10, 99))
+	f.list()
+	p := f.partitions["stock.csv"]
+	for f.step(p, false, false) { // it stays open
+	}
+
+	f.empty("stock.csv")
+	f.add("stock.csv", snapshot(20, 8))
+	if f.step(p, false, false); p.err == nil || !strings.Contains(p.err.Error(), "no record begins") {
+		t.Errorf("%v after %d lines", p.err, len(p.pending))
+	}
+}

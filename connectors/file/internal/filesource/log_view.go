@@ -292,7 +292,7 @@ func (v *logView) isRedundant(ctx context.Context, f *os.File, file *logFile) (b
 
 	var originals []logFile
 	if !file.name.isPlain {
-		originals = slices.DeleteFunc(slices.Concat(v.files, v.older), func(other logFile) bool { return !other.name.isPlain })
+		originals = slices.DeleteFunc(slices.Concat(v.files, v.older, v.others), func(other logFile) bool { return !other.name.isPlain })
 	}
 
 	if v.live != nil {
