@@ -243,7 +243,7 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 		}
 
 		if lost != nil {
-			l.waiting.IsBusy = view.own >= 0 // the writer may still have the file open
+			l.waiting.IsBusy = view.files[len(view.files)-1].name.isPlain // the writer may still have that file open
 			return nil
 		}
 	}
@@ -294,7 +294,9 @@ func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) erro
 	}
 
 	for _, file := range view.others {
-		if l.source.partitionAt(file.path) != "" {
+		if err := l.awaitClaim(ctx, &file); err != nil {
+			return err
+		} else if l.source.partitionAt(file.path) != "" {
 			continue
 		}
 

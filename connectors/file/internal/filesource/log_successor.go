@@ -213,7 +213,12 @@ func (l *RotatedLog) awaitClaim(ctx context.Context, file *logFile) error {
 	}
 
 	at, err := l.positionOf(ctx, file.path)
-	if err != nil || at.hasFile() || !l.hasPatience(l.source.patience) {
+	if err != nil || !l.hasPatience(l.source.patience) {
+		return err
+	}
+
+	isClaimed, err := file.check(func(f *os.File) (bool, error) { return at.hasFile() && l.source.hasInodeOf(f, at.trace()), nil })
+	if isClaimed || err != nil {
 		return err
 	}
 
