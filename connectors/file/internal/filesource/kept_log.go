@@ -87,7 +87,8 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView) (bool, error) 
 			return false, err
 		}
 
-		if !isKept {
+		// A log that was empty may have been copied and emptied since, in the folder that is away.
+		if !isKept || isEmpty && files[own].isFolderAway() {
 			return false, l.unreadGap()
 		}
 
