@@ -423,3 +423,20 @@ func TestAnOpenFileThatIsOverwrittenGivesNoHalfLine(t *testing.T) {
 		t.Errorf("%v after %d lines", p.err, len(p.pending))
 	}
 }
+
+func TestAFileThatGetsTheInodeOfAnEmptyOneIsRead(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.source.Spec.ExitOnEmpty = true
+	f.add("stock.csv", "")
+	f.expect(map[string]int64{})
+
+	record := &f.partitions["stock.csv"].record
+	at, err := parseLogPosition(*record)
+	must(t, err)
+	at.claim.Born-- // the claim is that of an earlier file with this inode
+	record.Source = at.claim.encode(at.id)
+
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+}

@@ -123,6 +123,10 @@ func (l *RotatedLog) verifyOwn(ctx context.Context, f *os.File) error {
 		return err
 	}
 
+	if l.isNew && trace.ID.HeadLen == 0 {
+		return nil // it is read from its beginning, so nothing is skipped
+	}
+
 	trace.TrustsHead = true
 	if hasText, err := s.hasText(ctx, f, trace); hasText || err != nil {
 		return err
