@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Rule names a way in which a reader may take a new file for an old one, and skip its first rows without a word.
+// Rule names a way in which a reader may take a new file for an old one, and silently skip its first rows.
 type Rule string
 
 const (

@@ -30,7 +30,7 @@ const claimMark = "~"
 // logClaim is what the first claim of a log has seen, beside the identity of its first file. It is zero if an older release made it.
 type logClaim struct {
 	Born int64 `json:"born,omitempty"`
-	// Sum covers up to claimedBytes of the text, if that has a record. It stands in until a position is committed.
+	// Sum covers up to claimedBytes of the text, if that has a record. It serves as proof until a position is committed.
 	Sum records.Checksum `json:"sum,omitzero"`
 
 	// A file without a record can't be recognized after a rotation. So it is claimed as an empty one, with the rotated files that

@@ -56,7 +56,7 @@ func (s *Source) partitionAt(path string) string {
 // seesOthers reports whether the run can read the checkpoints of other files. Another input may rename its partitions.
 func (l *RotatedLog) seesOthers() bool { return l.claim.RecordOf != nil && !l.source.isNested }
 
-// mayBeAsked reports whether another partition may meet a file that this one has read.
+// mayBeAsked reports whether a file that this partition has read may be met again under another name.
 func (l *RotatedLog) mayBeAsked() bool {
 	return len(l.at.Log.Shapes) > 0 || l.source.glob != "" && len(parseRotated(filepath.Base(l.path))) > 0
 }
@@ -249,7 +249,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 
 	if live, err := disk.OpenRegular(s.Spec.Access, log); err == nil {
 		defer live.Close()
-		switch isAtPath := s.isSame(live, at.id) && s.hasInodeOf(live, at.trace()); {
+		switch isAtPath := s.isOriginal(live, at.trace()); {
 		case isLogs:
 			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
 			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)

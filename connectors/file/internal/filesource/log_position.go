@@ -35,7 +35,7 @@ type logMemory struct {
 	Renames bool `json:"renames,omitempty"`
 	// Truncates means that the log was seen to be copied and emptied.
 	Truncates bool `json:"truncates,omitempty"`
-	// Finished has the last files that were read before this one. If no other partition may meet them, it has only one.
+	// Finished has the last files that were read before this one. It has only one unless RotatedLog.mayBeAsked.
 	Finished []fileTrace `json:"finished,omitempty"`
 	// ListsAll means that Finished was kept since the first of Shapes was found.
 	ListsAll bool `json:"lists_all,omitempty"`

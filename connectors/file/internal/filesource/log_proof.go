@@ -107,6 +107,11 @@ func (s *Source) hasInodeOf(f *os.File, trace fileTrace) bool {
 	return err == nil && id.HasInodeOf(trace.ID) && (born == trace.Born || born == 0 || trace.Born == 0)
 }
 
+// isOriginal reports whether f has the inode, the creation time and the head of a trace.
+func (s *Source) isOriginal(f *os.File, trace fileTrace) bool {
+	return s.isSame(f, trace.ID) && s.hasInodeOf(f, trace)
+}
+
 // beginsWith reports whether the plain file all begins with the whole text of part.
 func (s *Source) beginsWith(ctx context.Context, all, part *os.File) (bool, error) {
 	if !s.sharesEnds(all, part) {

@@ -178,7 +178,7 @@ func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile,
 	hasSameLabel := file.path == earlier+file.name.packing
 	if original, err := disk.OpenRegular(s.Spec.Access, earlier); err == nil {
 		defer original.Close()
-		if s.isSame(original, trace.ID) && s.hasInodeOf(original, trace) {
+		if s.isOriginal(original, trace) {
 			isCopy, err := s.beginsWith(ctx, original, f)
 			return isCopy && hasSameLabel, err
 		}
@@ -202,7 +202,7 @@ func (s *Source) hasFileAt(path string, trace fileTrace) bool {
 	}
 
 	defer f.Close()
-	return s.isSame(f, trace.ID) && s.hasInodeOf(f, trace)
+	return s.isOriginal(f, trace)
 }
 
 // earlierPaths returns the paths that a rotated file may have had since it was rotated.

@@ -234,5 +234,5 @@ func (l *RotatedLog) hasGrownAt(path string) bool {
 
 	defer f.Close()
 	info, err := f.Stat()
-	return err == nil && info.ModTime().UnixNano() > l.at.Log.Modified && l.source.isSame(f, l.at.id) && l.source.hasInodeOf(f, l.at.trace())
+	return err == nil && info.ModTime().UnixNano() > l.at.Log.Modified && l.source.isOriginal(f, l.at.trace())
 }
