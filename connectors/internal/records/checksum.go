@@ -78,6 +78,7 @@ type Text struct {
 	Sum       Checksum
 	HasRecord bool // a whole line follows the header
 	IsBlank   bool // it has only zero bytes and line ends
+	EndsLine  bool // a delimiter may precede Sum.End
 	HasMore   bool // text follows Sum.End
 	IsTorn    bool // it ends inside compressed or encrypted data
 }
@@ -99,6 +100,10 @@ func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text
 	missing, delimiter := s.headerLines()+1, s.Config.ContentFormat().DelimiterBytes()
 	inspect := func(piece []byte) {
 		result.IsBlank = result.IsBlank && len(bytes.TrimLeft(piece, "\x00\r\n")) == 0
+		if last := len(piece) - 1; last >= 0 {
+			result.EndsLine = piece[last] == '\r' || bytes.HasSuffix(delimiter, piece[last:])
+		}
+
 		if missing > 0 {
 			missing -= bytes.Count(piece, delimiter)
 		}

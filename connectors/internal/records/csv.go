@@ -279,14 +279,23 @@ func (c *csvRecords) readMore(ctx context.Context) (bool, error) {
 		size = max(size, c.usefulBuffer(c.position.Offset, disk.BlockBytes))
 	}
 
-	c.resizeBuffer(size)
+	// The file may have been overwritten since the beginning of this row was read, so that is read again.
+	held := c.end - c.start
+	if c.resizeBuffer(size); c.hasSum && c.isPlainFile() && held < disk.BlockBytes {
+		if c.end = 0; c.sum.HasText() && c.position.Offset > c.sum.End && !c.position.Unterminated {
+			if err := c.checkDelimiter(ctx); err != nil {
+				return false, err
+			}
+		}
+	}
+
 	n, end, err := c.readAt(ctx, c.buffer[c.end:], c.bufferOffset+int64(c.end))
 	c.end += n
 	if c.sawEnd = end; end && c.isOversized() {
 		c.resizeBuffer(disk.BlockBytes)
 	}
 
-	return n > 0, err
+	return c.end > held, err
 }
 
 // isOversized reports whether the buffer is much larger than its content, because it once held a

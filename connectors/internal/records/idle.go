@@ -29,7 +29,10 @@ func (r *Reader) IdleState() idle.State {
 }
 
 // AwaitsLineEnd reports whether the last Read has left a row that lacks only its line end.
-func (r *Reader) AwaitsLineEnd() bool { return r.hasRest && r.content.EndError(true) == nil }
+func (r *Reader) AwaitsLineEnd() bool { return r.hasRest && !r.IsTorn() }
+
+// IsTorn reports whether the last Read has ended inside compressed or encrypted data.
+func (r *Reader) IsTorn() bool { return r.content.EndError(true) != nil }
 
 // IdleState implements idle.Reader.
 func (r *TypedReader) IdleState() idle.State {

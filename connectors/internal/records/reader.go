@@ -259,7 +259,7 @@ func (r *Reader) Read(ctx context.Context) (*message.Batch, error) {
 		}
 
 		rest := size - r.position.Offset
-		torn := r.content.EndError(true) != nil
+		torn := r.IsTorn()
 		if r.isFinalRest(rest, exact, torn) {
 			more, err := r.awaitGrowth(ctx)
 			if err != nil {

@@ -24,8 +24,8 @@ func (r *Reader) checkStart(ctx context.Context) error {
 		return err
 	}
 
-	// The file may have been overwritten while we waited, by one with the same head.
-	if r.wasAtEnd && r.sum.HasText() && r.position.Offset == r.sum.End && r.isPlainFile() {
+	// The file may have been overwritten since the last batch, by one with the same head.
+	if r.sum.HasText() && r.position.Offset == r.sum.End && r.isPlainFile() {
 		r.positionChecked = false
 	}
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -171,5 +172,11 @@ func (h *history) noteCommit(p *simulatedPartition) {
 		if h.arrived[line]++; h.arrived[line] > 1 && !h.mayRepeat {
 			h.Fatalf("%s commits %.24q again", p.ID, line)
 		}
+	}
+
+	// The position may get into a file that was opened before it was deleted.
+	l := h.loggerOf(p.ID)
+	if file := h.positionFile(l); file != nil && file.path == "" && slices.Index(l.files, file) < len(l.files)-2 {
+		h.causes[l] = "the file of the position was deleted, and later ones were rotated"
 	}
 }

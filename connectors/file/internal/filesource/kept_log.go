@@ -70,7 +70,8 @@ func (l *RotatedLog) beginInKept(ctx context.Context) error {
 }
 
 // openKept continues in a file that has left the path, and isn't among the rotated ones. It reports whether there is one.
-func (l *RotatedLog) openKept(ctx context.Context, view *logView) (bool, error) {
+// hasName means that findOwn has found the position's file.
+func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) (bool, error) {
 	isEmpty := l.at.id.HeadLen == 0
 	if !l.wasFinished && (view.own >= 0 || isEmpty && len(view.files) > 0) {
 		return false, nil
@@ -83,8 +84,8 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView) (bool, error) 
 
 	isKept := own >= 0 && files[own].size > 0 && (!l.at.AtEnd || files[own].isUnread() && files[own].size != l.at.Offset)
 	if !l.wasFinished && (isKept || own < 0 && l.hasMissed(parseState(l.claim.Partition.Attributes[attrGrown]))) {
-		if file, err := l.findOwn(ctx, view); file != nil || err != nil {
-			return false, err
+		if hasName {
+			return false, nil
 		}
 
 		// A log that was empty may have been copied and emptied since, in the folder that is away.

@@ -82,7 +82,7 @@ func (p logPosition) hasFile() bool { return p.id != records.Identity{} }
 func (p logPosition) wasEmpty() bool { return p.id.HeadLen == 0 && p.Log.Modified > 0 }
 
 func (p logPosition) trace() fileTrace {
-	trace := fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, TrustsHead: p.lacksSum, offset: p.Offset}
+	trace := fileTrace{ID: p.id, Born: p.Log.Born, Sum: p.Sum, TrustsHead: p.lacksSum, offset: p.Offset, isAfterRow: p.lacksSum && p.Offset > 0 && !p.Unterminated}
 	if p.Record == 0 && p.Log.Born == p.claim.Born {
 		trace.Sum = p.claim.Sum
 	}

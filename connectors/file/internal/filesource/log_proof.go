@@ -24,7 +24,8 @@ type fileTrace struct {
 	// TrustsHead lets the first 4 KiB stand in for a Sum without text.
 	TrustsHead bool `json:"trusts_head,omitempty"`
 
-	offset int64
+	offset     int64
+	isAfterRow bool // a line end precedes offset
 }
 
 // textMatch says how a file compares with the text of a trace.
@@ -58,7 +59,7 @@ func (s *Source) compareText(ctx context.Context, f *os.File, trace fileTrace) (
 		return otherText, text.Sum, nil
 	case text.Sum.End < end:
 		return shorterText, text.Sum, nil
-	case trace.Sum.HasText() && text.Sum != trace.Sum:
+	case trace.Sum.HasText() && text.Sum != trace.Sum, !trace.Sum.HasText() && trace.isAfterRow && !text.EndsLine:
 		return otherText, text.Sum, nil
 	case text.HasMore:
 		return longerText, text.Sum, nil

@@ -169,9 +169,7 @@ func TestAReplacedFileGetsAWarningOrAGap(t *testing.T) {
 				f := newExportFolder(t, "*.csv")
 				f.source.Config.OnReplace = onReplace
 				f.add("a.csv", "1\n2\n")
-				f.list()
-				for f.step(f.partitions["a.csv"], false, false) { // it stays open
-				}
+				f.readOn("a.csv")
 
 				f.add("new", "one\n2\n")
 				c.away(f)
@@ -266,12 +264,7 @@ func TestAPositionWithoutAChecksumContinuesInACopy(t *testing.T) {
 	f.add("app.log", "a\n")
 	f.expect(map[string]int64{"app.log": 1})
 
-	record := &f.partitions["app.log"].record
-	at, err := records.ParsePosition(record.Position)
-	must(t, err)
-	at.Sum = records.Checksum{}
-	record.Position, record.Source = at.Encode(), at.File
-
+	f.forgetSum("app.log")
 	f.add("app.log", "b\n")
 	f.expect(map[string]int64{"app.log": 2})
 	f.add("app.1.log", "a\nb\nc\n")
@@ -412,10 +405,7 @@ func TestAnOpenFileThatIsOverwrittenGivesNoHalfLine(t *testing.T) {
 	t.Parallel()
 	f := newExportFolder(t, "*.csv")
 	f.add("stock.csv", snapshot(10, 99))
-	f.list()
-	p := f.partitions["stock.csv"]
-	for f.step(p, false, false) { // it stays open
-	}
+	p := f.readOn("stock.csv")
 
 	f.empty("stock.csv")
 	f.add("stock.csv", snapshot(20, 8))

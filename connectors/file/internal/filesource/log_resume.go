@@ -88,17 +88,17 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 		return err
 	}
 
-	if isOpen, err := l.openKept(ctx, view); isOpen || err != nil {
+	own, err := l.findOwn(ctx, view)
+	if err != nil {
+		return err
+	}
+
+	if isOpen, err := l.openKept(ctx, view, own != nil); isOpen || err != nil {
 		return err
 	}
 
 	if l.at.wasEmpty() {
 		return l.openAfterEmpty(ctx, view, lost)
-	}
-
-	own, err := l.findOwn(ctx, view)
-	if err != nil {
-		return err
 	}
 
 	if own == nil {
@@ -253,8 +253,9 @@ func (l *RotatedLog) openAfterEmpty(ctx context.Context, view *logView, lost err
 	}
 
 	if lost != nil {
-		// A new file beside it may be the rotated one, which its own partition reads.
-		if isExcused, err := l.isExcused(ctx); err != nil || !isExcused && len(view.others) == 0 {
+		// A new file beside it may be the rotated one, which its own partition reads. A run that ends never commits an empty file.
+		isReplaced := l.endsAtEnd() && view.live != nil
+		if isExcused, err := l.isExcused(ctx); err != nil || !isExcused && !isReplaced && len(view.others) == 0 {
 			return cmp.Or(err, lost)
 		}
 

@@ -107,7 +107,7 @@ type fileRest struct {
 	rival string // may still read the rest, if it has the original open
 }
 
-// findRival returns the path of another partition whose checkpoint names the rotated file f. It may have
+// findRival returns the path of another partition that has read the rotated file f, or may have begun it. It may have
 // had the file under another index, or before its compression.
 func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (rival string, hasRead bool, _ error) {
 	for _, path := range earlierPaths(file) {
@@ -116,11 +116,11 @@ func (l *RotatedLog) findRival(ctx context.Context, f *os.File, file *logFile) (
 			return "", false, err
 		}
 
-		if at.id.HeadLen == 0 {
-			if rival == "" && path == file.path && at.hasFile() && l.source.hasInodeOf(f, at.trace()) {
-				rival = path // it has claimed the file while that was empty
-			}
+		if rival == "" && path == file.path && at.hasFile() {
+			rival = path // a claim names only its first file, so it may have begun this one too
+		}
 
+		if at.id.HeadLen == 0 {
 			continue
 		}
 

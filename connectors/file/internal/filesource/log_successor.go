@@ -1,7 +1,6 @@
 package filesource
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +59,8 @@ func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
 
 // openReplacement applies on_replace to f, the next file of the path, unless a rotation explains it. It calls open, or else closes f.
 func (l *RotatedLog) openReplacement(f *os.File, view *logView, open func() error) error {
-	if l.at.Offset == 0 || view.own >= 0 || l.wasRotatedAway(view) {
+	isClaimed := l.isNew && l.at.wasEmpty() && !view.keepsInode
+	if l.at.Offset == 0 && !isClaimed || view.own >= 0 || l.wasRotatedAway(view) {
 		return open()
 	}
 
@@ -161,6 +161,7 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 		}
 	}
 
+	var unread []logFile
 	isOwnPacked := l.wasFinished // one file that can't be read may be the finished one
 	for _, file := range slices.Concat(view.files, view.others) {
 		if err := l.awaitClaim(ctx, &file); err != nil {
@@ -184,10 +185,22 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 			return err
 		} else if f != nil {
 			_, hasRead, err := l.findRival(ctx, f, &file)
-			if f.Close(); !hasRead {
-				return cmp.Or(err, missed(file.path))
+			if f.Close(); err != nil {
+				return err
+			} else if !hasRead {
+				unread = append(unread, file)
 			}
 		}
+	}
+
+	for _, file := range unread {
+		if l.at.Log.hasShape(file.name) || !l.hasAlikeFiles(view) {
+			return missed(file.path)
+		}
+	}
+
+	if len(unread) > 0 {
+		l.warn(unread[0].path + " may be a rotated file of " + l.path + ", but looks like another export: it is not read (to read it, let path match it)")
 	}
 
 	// The file may have grown, and got a name such as app.log.old.
@@ -203,6 +216,24 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 	}
 
 	return err
+}
+
+// hasAlikeFiles reports whether a file beside the log has the first 4 KiB of its last file or its next one, without
+// being a copy. Exports often do that, and the files of a log don't.
+func (l *RotatedLog) hasAlikeFiles(view *logView) bool {
+	heads := []records.Identity{l.at.id}
+	if view.live != nil {
+		heads = append(heads, view.live.id)
+	}
+
+	return slices.ContainsFunc(view.others, func(file logFile) bool {
+		isAlike, _ := file.check(func(f *os.File) (bool, error) { // a file that can't be read shows nothing
+			hash := disk.HashOf(l.source.readHead(f))
+			return slices.ContainsFunc(heads, func(id records.Identity) bool { return id.HeadLen == records.HeadBytes && id.HeadHash == hash }), nil
+		})
+
+		return isAlike
+	})
 }
 
 // awaitClaim returns errUndecided while a file that may follow an empty log is left to a partition that hasn't

@@ -228,7 +228,10 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 
 	var next *os.File
 	var index int
-	l.isBusy = view.own >= 0 || view.live != nil
+	if l.isBusy = view.own >= 0 || view.live != nil; view.own >= 0 && !view.files[view.own].name.isPlain && l.current.IsTorn() {
+		return nil, connectors.ErrEndOfInput // its last line isn't the writer's last one
+	}
+
 	if kept == nil && view.own >= 0 {
 		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)

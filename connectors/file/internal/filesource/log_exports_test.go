@@ -1,0 +1,195 @@
+package filesource
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors/internal/records"
+)
+
+// replace gives a name a new file, as a program does that writes to a temporary name first.
+func (f scriptedFolder) replace(name, text string) {
+	f.Helper()
+	f.add(".new", text)
+	f.rename(".new", name)
+}
+
+// readOn lets a partition read all that it can, without a commit.
+func (f scriptedFolder) readOn(name string) *simulatedPartition {
+	f.list()
+	p := f.partitions[name]
+	for f.step(p, false, false) {
+	}
+
+	return p
+}
+
+// forgetSum makes a position look like that of an older release.
+func (f scriptedFolder) forgetSum(name string) {
+	f.Helper()
+	record := &f.partitions[name].record
+	at, err := records.ParsePosition(record.Position)
+	must(f, err)
+
+	at.Sum = records.Checksum{}
+	record.Position, record.Source = at.Encode(), at.File
+}
+
+func (f scriptedFolder) expectWarning(text string) {
+	f.Helper()
+	if got := strings.Join(f.warnings(), "\n"); !strings.Contains(got, text) {
+		f.Errorf("the warnings lack %q: %q", text, got)
+	}
+}
+
+func TestAnUnmatchedFileIsAGapUnlessExportsBeginAlike(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		older, newer, next string
+		want               int64
+	}{
+		"no file begins alike":         {"other\n", "another\n", "new\n", -1},
+		"it begins like the old file":  {"other\n", snapshot(20, 10), "new\n", 21},
+		"another one begins like that": {snapshot(20, 10), "another\n", "new\n", 21},
+		"it begins like the new file":  {"other\n", "new\n" + snapshot(10, 8), "new\n" + snapshot(10, 99), 31},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newExportFolder(t, "stock.csv")
+			f.add("stock-2027-01-04.csv", c.older)
+			f.add("stock.csv", snapshot(20, 99))
+			f.expect(map[string]int64{"stock.csv": 20})
+
+			f.add("stock-2027-01-05.csv", c.newer)
+			f.replace("stock.csv", c.next)
+			if f.expect(map[string]int64{"stock.csv": c.want}); c.want > 0 {
+				f.expectWarning("stock-2027-01-05.csv may be a rotated file")
+			}
+		})
+	}
+}
+
+func TestAnOldPositionDoesNotMoveIntoTheMiddleOfARow(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(10, 99))
+	f.expect(map[string]int64{"stock.csv": 10})
+	f.forgetSum("stock.csv")
+
+	f.add("stock-2.csv", snapshot(20, 8))
+	f.replace("stock.csv", "new\n")
+	f.expect(map[string]int64{"stock.csv": 11, "stock-2.csv": 20})
+}
+
+func TestACopyReadsTheFileThatReplacesAnEmptyOne(t *testing.T) {
+	t.Parallel()
+	for onReplace, want := range map[string]int64{"warn": 1, "fail": -1} {
+		f := newExportFolder(t, "*.csv")
+		f.source.Spec.ExitOnEmpty, f.source.Config.OnReplace = true, onReplace
+		f.add("stock.csv", "")
+		f.expect(map[string]int64{})
+
+		f.replace("stock.csv", "a\n")
+		if f.expect(map[string]int64{"stock.csv": want}); want > 0 {
+			f.expectWarning("was replaced")
+		}
+	}
+}
+
+func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.add("stock.1.csv", "b\n")
+	f.expect(map[string]int64{"stock.csv": 1, "stock.1.csv": 1})
+
+	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2}
+	if at, _ := parseLogPosition(f.partitions["stock.csv"].record); at.Log.Born == 0 {
+		want["stock.1.csv"] = -1 // nothing shows that the file is new
+	}
+
+	f.replace("stock.1.csv", "c\n")
+	f.expect(want)
+}
+
+func TestALaterExportDoesNotWaitForANameThatHasGone(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+	f.rename("stock.csv", "stock-2027-01-04.csv")
+	f.partitions["stock.csv"].isRetired = true // no listing has it after a restart
+
+	f.add("stock-2027-01-05.csv", "b\n")
+	f.expect(map[string]int64{"stock.csv": 1, "stock-2027-01-05.csv": 1})
+
+	f.add("stock.csv", "c\n")
+	f.expect(map[string]int64{"stock.csv": 2, "stock-2027-01-05.csv": 1})
+}
+
+func TestALogWaitsForAnExportThatMayHaveBegunItsSecondFile(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.add("stock-2027-01-05.csv", "b\n")
+	f.expect(map[string]int64{"stock.csv": 1, "stock-2027-01-05.csv": 1})
+
+	f.source.commitTime = time.Hour
+	f.replace("stock-2027-01-05.csv", "a\nc\n")
+	export := f.readOn("stock-2027-01-05.csv")
+	f.replace("stock.csv", "d\n")
+	f.readOn("stock.csv")
+	f.commit(export)
+	f.expect(map[string]int64{"stock.csv": 2, "stock-2027-01-05.csv": 3})
+}
+
+func TestALogDoesNotLeaveACompressedFileThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "stock.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+
+	rest := string(compress([]byte("c\n")))
+	f.add("stock-1.csv.gz", string(compress([]byte("a\nb\n")))+rest[:5])
+	f.replace("stock.csv", "d\n")
+	f.expect(map[string]int64{"stock.csv": 2})
+
+	f.add("stock-1.csv.gz", rest[5:])
+	f.expect(map[string]int64{"stock.csv": 4})
+}
+
+func TestAFileThatIsOverwrittenWhileItIsReadGivesOnlyWholeRows(t *testing.T) {
+	t.Parallel()
+	rows := func(row string, count int) string { return snapshot(5, 99) + strings.Repeat(row+"\n", count) }
+	for name, c := range map[string]struct{ format, next string }{
+		"lines of another length": {"raw", rows("new,newer,newest", 100)},
+		"rows of another length":  {"csv", rows("new,newer,newest", 100)},
+		"rows of the same length": {"csv", rows("new,new,new", 100)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newExportFolder(t, "*.csv")
+			f.source.Config.Format, f.source.Config.CSV.Header, f.source.Spec.BatchSize = c.format, true, 10
+			f.add("stock.csv", rows("old,old,old", 8)+"old,o")
+			f.list()
+			p := f.partitions["stock.csv"]
+			for len(p.pending) == 0 && f.step(p, false, false) {
+			}
+
+			must(t, os.WriteFile(filepath.Join(f.dir, "stock.csv"), []byte(c.next), 0o600))
+			f.readOn("stock.csv")
+			for _, row := range p.pending {
+				f.arrived[row]++
+			}
+
+			for row := range f.arrived {
+				if !strings.Contains(row, "xxx") && strings.Count(row, "old") != 3 && strings.Count(row, "new") != 3 {
+					t.Errorf("%q has arrived", row)
+				}
+			}
+		})
+	}
+}
