@@ -34,7 +34,6 @@ type Judge struct {
 	arrived   map[string]int // by payload
 	accounts  map[string]*account
 	admitted  map[*file]admission
-	cutRows   map[*file][]row // what follows an admitted offset in the middle of a row
 	hasGap    map[*file]bool
 	continued map[string]bool // the families in which a file may have continued another, and which now look like a log
 	problems  []string
@@ -61,7 +60,7 @@ func (a admission) covers(file *file, r row) bool { return file.ends[r.payload]-
 // NewJudge returns the judge of one more reader. Call it before the first step.
 func (f *Folder) NewJudge() *Judge {
 	j := &Judge{folder: f, arrived: map[string]int{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
-		cutRows: map[*file][]row{}, hasGap: map[*file]bool{}, continued: map[string]bool{}}
+		hasGap: map[*file]bool{}, continued: map[string]bool{}}
 	for _, name := range f.names {
 		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}}
 	}
@@ -103,10 +102,7 @@ func (j *Judge) Warning(name, text string) { j.report("warning", name, text) }
 
 func (j *Judge) report(kind, name, text string) {
 	reporter := j.account(name)
-	if reporter.reports++; j.continued[reporter.family] {
-		return // to a reader of logs, a file of the family has gone after a rotation
-	}
-
+	reporter.reports++
 	for _, other := range j.accounts {
 		if other.hasCause && j.mayRead(reporter, other.fileName) {
 			return
@@ -191,12 +187,6 @@ func (j *Judge) admit(file *file, rule Rule, end int) {
 
 	if rule != SameHead {
 		j.continued[file.family] = j.continued[file.family] || rule != Packed
-	} else if end < len(file.text) && file.text[end-1] != '\n' {
-		// An open reader doesn't check again that a row begins at its offset.
-		line, _, _ := bytes.Cut(file.text[end:], []byte("\n"))
-		if cut := (row{payload: j.folder.payloadOf(string(line))}); !slices.Contains(j.cutRows[file], cut) {
-			j.cutRows[file] = append(j.cutRows[file], cut)
-		}
 	}
 }
 
@@ -235,7 +225,7 @@ func (j *Judge) debts() map[string]debt {
 		}
 
 		isDemanded := j.folder.isInDoubt(file)
-		rows := slices.Concat(file.rows, file.rest, j.cutRows[file])
+		rows := slices.Concat(file.rows, file.rest)
 		if file.isNumbered && j.continued[file.family] {
 			rows = append(rows, file.pauses...) // the last line of a rotated file needs no line end
 		}
@@ -354,10 +344,6 @@ func (j *Judge) CountSkipped(counts map[Rule]int) {
 
 		if j.isMatched(file) && !j.hasGap[file] && slices.ContainsFunc(file.rows[:file.due], isSkipped) {
 			counts[admitted.rule]++
-		}
-
-		if slices.ContainsFunc(j.cutRows[file], func(cut row) bool { return j.arrived[cut.payload] > 0 }) {
-			counts[SameHead+", and the end of a row arrived alone"]++
 		}
 	}
 }

@@ -56,13 +56,14 @@ type history struct {
 	mayRepeat   bool // files have equal lines
 	isGentle    bool // nothing is deleted before it was read, so gaps are rare
 
-	arrived  map[string]int
-	reported map[*logger]error  // the last gap that the mount doesn't explain
-	causes   map[*logger]string // why a gap would be right
+	arrived   map[string]int
+	lastLines map[string]string  // of each partition
+	reported  map[*logger]error  // the last gap that the mount doesn't explain
+	causes    map[*logger]string // why a gap would be right
 }
 
 func newHistory(t *testing.T, seed int) *history {
-	h := &history{arrived: map[string]int{}, reported: map[*logger]error{}, causes: map[*logger]string{}}
+	h := &history{arrived: map[string]int{}, lastLines: map[string]string{}, reported: map[*logger]error{}, causes: map[*logger]string{}}
 	h.simulatedNode = newSimulatedNode(t, seed, h)
 	h.isGentle = h.random.IntN(3) > 0
 	logs, main := filepath.Join(h.dir, "logs"), schemes[seed%len(schemes)]
@@ -161,22 +162,25 @@ func (h *history) toggleMount() {
 func (h *history) act(steps int) { h.runLoggers(steps) }
 
 func (h *history) noteGap(p *simulatedPartition) {
-	if !h.isUnmounted {
-		h.reported[h.loggerOf(p.ID)] = p.err
+	if h.isUnmounted {
+		return
+	}
+
+	// Late lines can lead the position into a file from before the claim, also after its deletion.
+	l := h.loggerOf(p.ID)
+	h.reported[l] = p.err
+	isLeft := func(file *writtenFile) bool { return file.path == "" && slices.Contains(file.lines, h.lastLines[p.ID]) }
+	if slices.ContainsFunc(l.files[:max(len(l.files)-2, 0)], isLeft) && strings.Contains(p.err.Error(), "was written to after the position") {
+		h.causes[l] = "the file of the position was deleted, and later ones were rotated"
 	}
 }
 
 func (h *history) noteCommit(p *simulatedPartition) {
 	for _, line := range p.pending {
 		line = strings.TrimLeft(line, "\x00") // a new route can't know that they are a hole
+		h.lastLines[p.ID] = line
 		if h.arrived[line]++; h.arrived[line] > 1 && !h.mayRepeat {
 			h.Fatalf("%s commits %.24q again", p.ID, line)
 		}
-	}
-
-	// The position may get into a file that was opened before it was deleted.
-	l := h.loggerOf(p.ID)
-	if file := h.positionFile(l); file != nil && file.path == "" && slices.Index(l.files, file) < len(l.files)-2 {
-		h.causes[l] = "the file of the position was deleted, and later ones were rotated"
 	}
 }

@@ -155,7 +155,7 @@ func TestALogDoesNotLeaveACompressedFileThatIsCutOff(t *testing.T) {
 	rest := string(compress([]byte("c\n")))
 	f.add("stock-1.csv.gz", string(compress([]byte("a\nb\n")))+rest[:5])
 	f.replace("stock.csv", "d\n")
-	f.expect(map[string]int64{"stock.csv": 2})
+	f.expect(map[string]int64{"stock.csv": -1})
 
 	f.add("stock-1.csv.gz", rest[5:])
 	f.expect(map[string]int64{"stock.csv": 4})
@@ -192,4 +192,32 @@ func TestAFileThatIsOverwrittenWhileItIsReadGivesOnlyWholeRows(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestALogStaysInARotatedFileUntilTheNextOneHasARecord(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "app.log")
+	f.add("app.log", "a\n")
+	f.readOn("app.log")
+	f.rename("app.log", "app.log.1")
+	f.add("app.log", "half")
+	f.readOn("app.log")
+
+	f.add("app.log.1", "late\n")
+	f.add("app.log", " a line\n")
+	f.readOn("app.log")
+	f.expect(map[string]int64{"app.log": 3})
+}
+
+func TestDeletingTheArchiveOfAFinishedExportIsNoGap(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv*")
+	f.add("part-1.csv", "a\n")
+	f.expect(map[string]int64{"part-1.csv": 1})
+	f.add("part-1.csv.gz", string(compress([]byte("a\n"))))
+	f.remove("part-1.csv")
+	f.expect(map[string]int64{"part-1.csv": 1})
+
+	f.remove("part-1.csv.gz")
+	f.expect(map[string]int64{"part-1.csv": 1})
 }

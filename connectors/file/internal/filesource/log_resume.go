@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -195,6 +196,10 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 
 	isEmpty := l.at.hasFile() && l.at.id.HeadLen == 0
 	for _, name := range parseRotated(filepath.Base(l.path)) {
+		if original, err := l.positionOf(ctx, strings.TrimSuffix(l.path, name.packing)); original.AtEnd || err != nil {
+			return true, err
+		}
+
 		at, err := l.positionOf(ctx, filepath.Join(filepath.Dir(l.path), name.log()))
 		if err != nil || name.isTemporary && l.seesOthers() || at.hasFile() && (isEmpty || name.shape == "" || l.claim.Late && at.Log.hasShape(name)) {
 			return true, err

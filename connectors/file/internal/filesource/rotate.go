@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"os"
 	"sync"
@@ -228,16 +229,18 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 
 	var next *os.File
 	var index int
-	if l.isBusy = view.own >= 0 || view.live != nil; view.own >= 0 && !view.files[view.own].name.isPlain && l.current.IsTorn() {
-		return nil, connectors.ErrEndOfInput // its last line isn't the writer's last one
-	}
-
+	l.isBusy = view.own >= 0 || view.live != nil
 	if kept == nil && view.own >= 0 {
-		if next, index, err = l.pickNext(ctx, view, view.own+1); next == nil {
+		if next, index, err = l.pickLater(ctx, view); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)
 		}
 	} else if kept == nil && !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
 		return nil, connectors.ErrEndOfInput
+	}
+
+	if view.own >= 0 && !view.files[view.own].name.isPlain && l.current.IsTorn() {
+		next.Close()
+		return nil, tornGap(view.files[view.own].path, l.path)
 	}
 
 	if batch, isFinished, err := l.finishFile(ctx, mayHaveRest); !isFinished {
@@ -264,6 +267,14 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 	return nil, l.resume(ctx)
 }
 
+func tornGap(path, log string) error {
+	return &connectors.Error{
+		Class: connectors.ClassGap,
+		Err:   fmt.Errorf("%w: %s continues the log %s, but its compressed data is cut off", connectors.ErrGap, path, log),
+		Hint:  "put the whole file back, or reset the position to accept the loss of its end",
+	}
+}
+
 // finishFile reads what is left of the current file after a later one has got records.
 func (l *RotatedLog) finishFile(ctx context.Context, mayHaveRest bool) (_ *message.Batch, isFinished bool, _ error) {
 	if !mayHaveRest {
@@ -284,6 +295,22 @@ func (l *RotatedLog) finishFile(ctx context.Context, mayHaveRest bool) (_ *messa
 	}
 
 	return batch, batch == nil && err == nil, err
+}
+
+// pickLater is pickNext after the position's file. It passes over a live file without a record. That commits
+// nothing, so no other partition would know that late lines are left to it.
+func (l *RotatedLog) pickLater(ctx context.Context, view *logView) (*os.File, int, error) {
+	f, index, err := l.pickNext(ctx, view, view.own+1)
+	if f == nil || index < len(view.files) || l.endsAtEnd() || l.source.Config.CompleteFiles {
+		return f, index, err
+	}
+
+	if text, err := l.source.sumText(ctx, f, claimedBytes); !text.HasRecord && !text.HasMore || err != nil {
+		f.Close()
+		return nil, 0, err
+	}
+
+	return f, index, nil
 }
 
 // pickNext opens the first file from an index on that has records for this partition. It returns nil if
