@@ -78,6 +78,7 @@ type Text struct {
 	Sum       Checksum
 	HasRecord bool // a whole line follows the header
 	IsBlank   bool // it has only zero bytes and line ends
+	IsHeader  bool // nothing follows the header
 	EndsLine  bool // a delimiter may precede Sum.End
 	HasMore   bool // text follows Sum.End
 	IsTorn    bool // it ends inside compressed or encrypted data
@@ -115,6 +116,7 @@ func (s *Input) SumText(ctx context.Context, f *os.File, end int64) (result Text
 	}
 
 	result.HasRecord = missing <= 0 && !result.IsBlank
+	result.IsHeader = missing > 1 || missing == 1 && result.EndsLine && s.headerLines() > 0
 
 	if err == nil {
 		var n int

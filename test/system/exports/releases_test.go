@@ -92,9 +92,16 @@ func playHistory(t *testing.T, seed int, current string, programs map[string]str
 		for i, release := range releases {
 			old, upgraded := readers[1+2*i], readers[2+2*i]
 			old.judge.IsOldRelease, upgraded.judge.IsOldRelease = true, run < upgradeAt
-			if old.run(programs[release]); run < upgradeAt {
-				upgraded.run(programs[release])
+			if run == upgradeAt {
+				fleettest.Must(h, os.Remove(filepath.Join(upgraded.dir, "routes.yaml")))
+				fleettest.Must(h, os.CopyFS(upgraded.dir, os.DirFS(old.dir)))
+			}
+
+			// Two runs of a release may differ, so they share one until the upgrade.
+			if run < upgradeAt {
+				old.run(programs[release], upgraded)
 			} else {
+				old.run(programs[release])
 				upgraded.run(current)
 			}
 		}
@@ -147,8 +154,8 @@ routes:
 	return r
 }
 
-// run runs the route to its end, and gives the new rows to the judge.
-func (r *reader) run(programs string) {
+// run runs the route to its end, and gives the new rows to its judge and to those of its twins.
+func (r *reader) run(programs string, twins ...*reader) {
 	h := r.history
 	ctx, cancel := context.WithTimeout(h.Context(), 3*time.Minute)
 	defer cancel()
@@ -163,22 +170,29 @@ func (r *reader) run(programs string) {
 	}
 
 	h.note("%s runs (an old release: %v): %s", r.name, r.judge.IsOldRelease, strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", " | "))
-	for _, gap := range gapLine.FindAllStringSubmatch(string(out), -1) {
+	for _, judged := range append(twins, r) {
+		judged.noteRun(r.dir, string(out))
+	}
+}
+
+func (r *reader) noteRun(dir, out string) {
+	h := r.history
+	for _, gap := range gapLine.FindAllStringSubmatch(out, -1) {
 		r.judge.Gap(gap[1], gap[0])
 	}
 
-	paths, err := filepath.Glob(filepath.Join(r.dir, "out", "part-*"))
+	paths, err := filepath.Glob(filepath.Join(dir, "out", "part-*"))
 	fleettest.Must(h, err)
 
 	for _, path := range paths {
-		if r.parts[path] {
+		if r.parts[filepath.Base(path)] {
 			continue
 		}
 
 		text, err := os.ReadFile(path)
 		fleettest.Must(h, err)
 
-		r.parts[path] = true
+		r.parts[filepath.Base(path)] = true
 		file := partName.FindStringSubmatch(filepath.Base(path))[1]
 		for line := range strings.Lines(string(text)) {
 			r.judge.Load(file, strings.TrimSuffix(line, "\n"))

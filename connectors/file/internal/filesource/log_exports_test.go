@@ -3,6 +3,7 @@ package filesource
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -111,6 +112,7 @@ func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 		want["stock.1.csv"] = -1 // nothing shows that the file is new
 	}
 
+	f.awaitTick()
 	f.replace("stock.1.csv", "c\n")
 	f.expect(want)
 }
@@ -220,4 +222,61 @@ func TestDeletingTheArchiveOfAFinishedExportIsNoGap(t *testing.T) {
 
 	f.remove("part-1.csv.gz")
 	f.expect(map[string]int64{"part-1.csv": 1})
+}
+
+func TestAnOldPositionIsNotProvenByAWideHeader(t *testing.T) {
+	t.Parallel()
+	header := strings.Repeat("a", records.HeadBytes) + "\n"
+	f := newExportFolder(t, "*.csv*")
+	f.source.Config.Format, f.source.Config.CSV.Header = "csv", true
+	f.add("stock.csv", header+"1\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+	f.forgetSum("stock.csv")
+
+	f.remove("stock.csv")
+	f.add("stock-2.csv.gz", string(compress([]byte(header+"2\n3\n"))))
+	f.add("stock.csv", header)
+	f.expect(map[string]int64{"stock.csv": -1, "stock-2.csv.gz": 2})
+}
+
+func TestACopyWaitsForAnExportThatHasBegunTheSameFile(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.source.Spec.ExitOnEmpty = true
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+
+	f.add("stock-2027-01-05.csv", "a\nb\n")
+	export := f.readOn("stock-2027-01-05.csv")
+	f.replace("stock.csv", "c\n")
+
+	// The export commits when the log has asked for it a few times.
+	f.source.commitTime, f.source.rivalPoll = time.Hour, time.Microsecond
+	listings := 0
+	f.source.listings.readNames = func(dir string) ([]string, error) {
+		if listings++; listings == 20 {
+			f.commit(export)
+		}
+
+		return readDirectory(dir)
+	}
+
+	if log := f.readOn("stock.csv"); !slices.Equal(log.pending, []string{"c"}) {
+		t.Errorf("the log has read %q", log.pending)
+	}
+}
+
+func TestDeletingAFileThatTheLogHasReadIsNoGap(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.add("stock-1.csv", "")
+	f.source.Spec.ExitOnEmpty = true
+	f.expect(map[string]int64{"stock.csv": 1})
+
+	f.add("stock-1.csv", "a\nb\n")
+	f.replace("stock.csv", "c\n")
+	f.expect(map[string]int64{"stock.csv": 3})
+	f.remove("stock-1.csv")
+	f.expect(map[string]int64{"stock.csv": 3})
 }

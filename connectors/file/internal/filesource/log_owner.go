@@ -92,7 +92,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 			return false, err
 		}
 
-		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience(l.source.patience)) {
+		if verdict.waitsFor != "" && (!verdict.isGuess || l.hasPatience()) {
 			waitsFor = verdict.waitsFor
 		}
 
@@ -104,7 +104,7 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 		isLost = isLost || verdict.isLost || verdict.wasShifted && !isFirst
 	}
 
-	if l.rest.rival != "" && l.hasPatience(l.source.patience) {
+	if l.rest.rival != "" && l.hasPatience() {
 		waitsFor = l.rest.rival
 	}
 
@@ -126,12 +126,15 @@ func (l *RotatedLog) mayBegin(ctx context.Context, f *os.File, isFirst bool) (bo
 }
 
 // hasPatience reports whether the partition still waits for evidence that may never come.
-func (l *RotatedLog) hasPatience(limit time.Duration) bool {
+func (l *RotatedLog) hasPatience() bool { return !l.endsAtEnd() && l.waited() < l.source.patience }
+
+// waited returns how long ago the partition began to wait for evidence.
+func (l *RotatedLog) waited() time.Duration {
 	if l.guessedAt.IsZero() {
 		l.guessedAt = time.Now()
 	}
 
-	return !l.endsAtEnd() && time.Since(l.guessedAt) < limit
+	return time.Since(l.guessedAt)
 }
 
 // judgeFile decides whether f belongs to the log that its name suggests, or to a partition that has had it under another name.

@@ -205,6 +205,11 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 			return true, err
 		}
 
+		isOwn := func(read fileTrace) bool { return read.ID.HasInodeOf(l.at.id) && read.Born == l.at.Log.Born }
+		if slices.ContainsFunc(at.Log.Finished, isOwn) {
+			return true, nil
+		}
+
 		if at.hasFile() && l.claim.Late {
 			view, err := l.source.viewLog(ctx, filepath.Join(filepath.Dir(l.path), name.log()), at)
 			if err != nil || view.own >= 0 && view.files[view.own].name.shape == name.shape || view.leftCopy != nil && view.leftCopy.name.shape == name.shape {

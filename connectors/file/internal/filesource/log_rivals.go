@@ -45,8 +45,7 @@ func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
 
 // awaitRival returns errUndecided for a few seconds after it first hears of a partition that has claimed a file, and hasn't committed.
 func (l *RotatedLog) awaitRival(rival string) error {
-	// A run that ends doesn't wait. If it has seen the log's file leave the path, the next one decides.
-	if rival == "" || !l.hasPatience(l.source.commitTime) && (!l.endsAtEnd() || !l.sawAtPath) {
+	if rival == "" || l.waited() >= l.source.commitTime {
 		return nil
 	}
 

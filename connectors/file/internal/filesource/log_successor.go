@@ -244,7 +244,7 @@ func (l *RotatedLog) awaitClaim(ctx context.Context, file *logFile) error {
 	}
 
 	at, err := l.positionOf(ctx, file.path)
-	if err != nil || !l.hasPatience(l.source.patience) {
+	if err != nil || !l.hasPatience() {
 		return err
 	}
 

@@ -135,6 +135,12 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		return false, err
 	}
 
+	if at.lacksSum && !at.Log.hasShape(file.name) {
+		if head, err := file.source.sumText(ctx, f, trace.ID.HeadLen); head.IsHeader || err != nil {
+			return false, err
+		}
+	}
+
 	if isPast, err := v.isPast(ctx, f, file, at); isPast || err != nil {
 		return false, err
 	}
@@ -149,7 +155,7 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
 		file.shortSum = sum
 		return (head.HasRecord || sum.Zeros > 0) && (at.Log.hasShape(file.name) || file.modified() <= at.Log.Modified), err
-	case v.live != nil && (!file.name.isPlain || birthTime(f) <= changeTime(v.live.path)) || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
+	case v.live != nil && (!file.name.isPlain || v.isLiveAfter(f)) || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
 		return true, nil
 	}
 
@@ -161,6 +167,12 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 
 	v.leftCopy = file
 	return false, nil
+}
+
+// isLiveAfter reports whether the live file has changed since a copy was made. A truncation may follow within one tick of the clock.
+func (v *logView) isLiveAfter(f *os.File) bool {
+	born, changed := birthTime(f), changeTime(v.live.path)
+	return born < changed || born == changed && v.keepsInode
 }
 
 // isPast reports whether a file that begins like that of the position comes before it.

@@ -75,7 +75,7 @@ func newSimulatedNode(t *testing.T, seed int, w writers) *simulatedNode {
 // follow gives the node its source, which never rests, and may freeze while it lists a directory.
 func (n *simulatedNode) follow(source *Source) {
 	n.source = source
-	source.QuietPeriod, source.listings.maxRest, source.patience, source.commitTime = 0, 0, time.Hour, 0
+	source.QuietPeriod, source.listings.maxRest, source.patience, source.commitTime, source.rivalPoll = 0, 0, time.Hour, 0, 0
 	source.listings.readNames = func(dir string) ([]string, error) {
 		n.freeze()
 		defer n.freeze()

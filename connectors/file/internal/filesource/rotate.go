@@ -38,7 +38,6 @@ type RotatedLog struct {
 	isBusy        bool  // see IdleState
 	isCopy        bool  // current is a copy of the position's file
 	wasFinished   bool  // this run has read the position's file to its end after it had left the path
-	sawAtPath     bool  // this run has read a file at the path
 	hasLeftFolder bool  // that file was moved to another folder
 	openedAt      int64 // when current had last been written to before it was opened
 	latest        int64 // limits at.Log.Modified
@@ -67,8 +66,11 @@ func (l *RotatedLog) Read(ctx context.Context) (*message.Batch, error) {
 		}
 
 		if errors.Is(err, errUndecided) {
-			l.isBusy = true
-			return nil, connectors.ErrEndOfInput
+			if l.isBusy = true; !l.endsAtEnd() || l.source.rivalPoll == 0 {
+				return nil, connectors.ErrEndOfInput
+			}
+
+			err = wait.Sleep(ctx, l.source.rivalPoll)
 		}
 
 		if err != nil && !errors.Is(err, errMoved) {
@@ -402,7 +404,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	if f.Name() == l.path {
-		l.guessedAt, l.sawAtPath = time.Time{}, true
+		l.guessedAt = time.Time{}
 	}
 
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext

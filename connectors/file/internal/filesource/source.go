@@ -49,6 +49,7 @@ type Source struct {
 	known      knownTexts
 	patience   time.Duration // see RotatedLog.hasPatience
 	commitTime time.Duration // see RotatedLog.awaitRival
+	rivalPoll  time.Duration // how often a run that ends asks meanwhile; with 0, it leaves that to its caller
 	isNested   bool          // in another input
 	keeper     keeper
 
@@ -69,7 +70,7 @@ func New(config any, site connectors.Site) (connectors.Source, error) {
 
 	s := &Source{Input: input, node: site.Env.Node, isNested: site.IsNested, Now: time.Now, FindWriter: findWriter}
 	s.keeper.routes = keptRoutes.In(site.Env.Scope)
-	s.listings.maxRest, s.patience, s.commitTime = maxListingRest, defaultPatience, defaultCommitTime
+	s.listings.maxRest, s.patience, s.commitTime, s.rivalPoll = maxListingRest, defaultPatience, defaultCommitTime, defaultCommitTime/20
 	p := filepath.ToSlash(filepath.Clean(cfg.Path))
 	if s.IsPipe {
 		s.root = path.Dir(p)
