@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +18,9 @@ import (
 
 // filesAtOnce is how many files arrive together in the drop folder.
 const filesAtOnce = 1000
+
+// changedFiles is how many finished files get another record.
+const changedFiles = 5
 
 // agedNode is a node on etcd that reads the files of a folder.
 type agedNode struct {
@@ -144,7 +148,7 @@ func (n *agedNode) measureIdle(ctx context.Context, files int) error {
 
 	// Each change follows a listing at once, which is the worst time.
 	var longest time.Duration
-	for i := range 5 {
+	for i := range changedFiles {
 		if err := n.addNote(i); err != nil {
 			return err
 		}
@@ -158,7 +162,46 @@ func (n *agedNode) measureIdle(ctx context.Context, files int) error {
 	}
 
 	n.report("seconds until a change is read, longest of five", longest.Seconds(), 6)
-	return nil
+	return n.measureRestart(ctx, files)
+}
+
+// measureRestart reports how much a node reads when it starts beside a large file that is finished and still awake.
+func (n *agedNode) measureRestart(ctx context.Context, files int) error {
+	const lines, lineBytes = 1024, 256 << 10
+	path, line := filepath.Join(n.folder, "large.jsonl"), strings.Repeat("1", lineBytes-1)+"\n"
+	if err := cmp.Or(os.WriteFile(path+".new", bytes.Repeat([]byte(line), lines), 0o600), os.Rename(path+".new", path)); err != nil {
+		return err
+	}
+
+	if _, err := n.awaitWritten(ctx, files+changedFiles+lines, 100*time.Millisecond); err != nil {
+		return err
+	}
+
+	if err := n.restart(ctx, files); err != nil {
+		return err
+	}
+
+	sleepContext(ctx, idleWindow)
+	var read float64
+	counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.pid))
+	if err == nil {
+		_, err = fmt.Sscanf(string(counters), "rchar: %f", &read)
+	}
+
+	n.report("MiB read after a restart, beside a finished file of 256 MiB", read/(1<<20), 64)
+	return err
+}
+
+// restart stops the node, and starts it with one more file. It returns when that is loaded.
+func (n *agedNode) restart(ctx context.Context, number int) error {
+	n.Terminate("n1")
+	<-n.Exited("n1")
+	if err := cmp.Or(n.addNote(number), n.start(ctx)); err != nil {
+		return err
+	}
+
+	_, err := n.awaitWritten(ctx, 1, 100*time.Millisecond)
+	return err
 }
 
 func (n *agedNode) measureDeleted(ctx context.Context, files int) error {
@@ -186,13 +229,7 @@ func (n *agedNode) measureDeleted(ctx context.Context, files int) error {
 	n.report("seconds that a deleted file stays open, longest", deleted.longest.Seconds(), 10)
 	deleted.mu.Unlock()
 
-	n.Terminate("n1")
-	<-n.Exited("n1")
-	if err := cmp.Or(n.addNote(files), n.start(ctx)); err != nil {
-		return err
-	}
-
-	_, err := n.awaitWritten(ctx, 1, 100*time.Millisecond)
+	err := n.restart(ctx, files)
 	n.report("CPU seconds from a restart until a new file is loaded", processCPU(n.pid).Seconds(), 5)
 
 	return err

@@ -20,6 +20,11 @@ const (
 	ShortCopy Rule = "a shorter file with a rotated name, beside an emptied one"
 	// Packed is a file such as a-1.csv.gz that begins with the loaded text of a-1.csv.
 	Packed Rule = "the compressed form of a loaded file"
+	// LiveCopy is a file with a rotated name whose whole text begins the log, after that seemed to be copied and emptied. It
+	// waits for the next truncation, and the log loads its rows.
+	LiveCopy Rule = "a copy of a log that was overwritten before"
+	// Stray is a file for which the reader reports a gap, and which a release loads only because it takes it for a file of another name.
+	Stray Rule = "a gap where a release loads the rows under another name"
 	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
 	NoChecksum Rule = "a rotated name with the first 4 KiB, after an older release"
 )
@@ -32,6 +37,8 @@ type Judge struct {
 
 	folder    *Folder
 	arrived   map[string]int // by payload
+	strays    map[string]int // of these, those under a name whose files didn't have them
+	strayGaps map[*file]bool // where Missing has applied Stray
 	accounts  map[string]*account
 	admitted  map[*file]admission
 	hasGap    map[*file]bool
@@ -59,7 +66,7 @@ func (a admission) covers(file *file, r row) bool { return file.ends[r.payload]-
 
 // NewJudge returns the judge of one more reader. Call it before the first step.
 func (f *Folder) NewJudge() *Judge {
-	j := &Judge{folder: f, arrived: map[string]int{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
+	j := &Judge{folder: f, arrived: map[string]int{}, strays: map[string]int{}, strayGaps: map[*file]bool{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
 		hasGap: map[*file]bool{}, continued: map[string]bool{}}
 	for _, name := range f.names {
 		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}}
@@ -82,6 +89,10 @@ func (j *Judge) Load(name, payload string) {
 	payload = strings.TrimLeft(payload, "\x00")
 	account := j.account(name)
 	j.arrived[payload]++
+	if !slices.ContainsFunc(j.folder.files, func(f *file) bool { return f.name == name && f.ends[payload] > 0 }) {
+		j.strays[payload]++
+	}
+
 	account.arrived[payload]++
 	account.last, account.isOldRelease = payload, j.IsOldRelease
 	j.applyRulesTo(account)
@@ -145,6 +156,11 @@ func (j *Judge) applyRulesTo(account *account) {
 			mayBeShifted := j.continued[old.family] && next.family == old.family && next != old && next.isPacked()
 			if (next.name == old.name+".gz" || mayBeShifted) && bytes.HasPrefix(next.text, old.text[:end]) {
 				j.admit(next, Packed, end)
+			}
+
+			isBeside := j.continued[old.family] && next.family == old.family && next.isNumbered && !old.isNumbered && !next.isGone
+			if isBeside && old.isInPlace && !old.isGone && bytes.HasPrefix(old.text[:end], next.writtenText()) {
+				j.admit(next, LiveCopy, len(next.writtenText()))
 			}
 		}
 
@@ -301,7 +317,18 @@ func (j *Judge) findSilentRepeat(account *account) (payload string, isFound bool
 // or demands a gap. A release that takes another file for the old one gets past such a gap.
 func (j *Judge) Missing(other *Judge) []string {
 	return j.findRow("loaded only by the other", j.debts(), func(payload string, d debt) bool {
-		return j.arrived[payload] < min(other.arrived[payload], d.due)-d.admitted-d.demanded
+		missing := min(other.arrived[payload], d.due) - d.admitted - d.demanded - j.arrived[payload]
+		if missing > min(other.strays[payload], d.gaps-d.demanded) {
+			return true
+		}
+
+		for _, file := range d.files {
+			if missing > 0 && j.hasGap[file] {
+				j.strayGaps[file] = true
+			}
+		}
+
+		return false
 	})
 }
 
@@ -335,6 +362,10 @@ func (j *Judge) describe(kind string, name fileName, detail string) string {
 
 // CountSkipped adds the files of which the reader has skipped rows by a rule.
 func (j *Judge) CountSkipped(counts map[Rule]int) {
+	if len(j.strayGaps) > 0 {
+		counts[Stray] += len(j.strayGaps)
+	}
+
 	debts := j.debts()
 	for file, admitted := range j.admitted {
 		isSkipped := func(r row) bool {

@@ -153,10 +153,11 @@ func (s *Input) headerLines() (lines int) {
 	return lines
 }
 
-// SumPositions gives positions a checksum, unless the reader continues at one that has none. Call it before the first Read.
+// SumPositions gives positions a checksum. Call it before the first Read. If the reader continues at one that has none, its first
+// batch reads a plain file again, and any other file remains without one.
 // With skipsZeros, zero bytes at the beginning of the file belong to no record.
 func (r *Reader) SumPositions(skipsZeros bool) {
-	r.hasSum = r.sum.End > 0 || r.position.Offset == 0
+	r.hasSum = r.sum.End > 0 || r.position.Offset == 0 || r.isPlainFile()
 	r.skipsZeros = skipsZeros && !r.input.hasZeroBytes()
 }
 

@@ -31,7 +31,7 @@ type Position struct {
 	// Seal tells a file that will be taken away from a later one with the same identity.
 	Seal string `json:"seal,omitempty"`
 	// Sum covers the text of the file up to the end of the batch. It is zero if the file is taken away, or
-	// if an older release has begun it.
+	// if an older release has made the position.
 	Sum Checksum `json:"sum,omitzero"`
 }
 

@@ -1,6 +1,7 @@
 package filesource
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 )
 
@@ -102,18 +104,20 @@ func TestACopyReadsTheFileThatReplacesAnEmptyOne(t *testing.T) {
 
 func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 	t.Parallel()
-	f := newExportFolder(t, "*.csv")
+	f := newExportFolder(t, "*.csv*")
 	f.add("stock.csv", "a\n")
 	f.add("stock.1.csv", "b\n")
-	f.expect(map[string]int64{"stock.csv": 1, "stock.1.csv": 1})
+	f.add("stock.2.csv.gz", string(compress([]byte("d\n"))))
+	f.expect(map[string]int64{"stock.csv": 1, "stock.1.csv": 1, "stock.2.csv.gz": 1})
 
-	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2}
+	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2, "stock.2.csv.gz": 2}
 	if at, _ := parseLogPosition(f.partitions["stock.csv"].record); at.Log.Born == 0 {
-		want["stock.1.csv"] = -1 // nothing shows that the file is new
+		want["stock.1.csv"], want["stock.2.csv.gz"] = -1, -1 // nothing shows that the files are new
 	}
 
 	f.awaitTick()
 	f.replace("stock.1.csv", "c\n")
+	f.replace("stock.2.csv.gz", string(compress([]byte("e\n"))))
 	f.expect(want)
 }
 
@@ -122,9 +126,10 @@ func TestALaterExportDoesNotWaitForANameThatHasGone(t *testing.T) {
 	f := newExportFolder(t, "*.csv")
 	f.add("stock.csv", "a\n")
 	f.expect(map[string]int64{"stock.csv": 1})
-	f.rename("stock.csv", "stock-2027-01-04.csv")
-	f.partitions["stock.csv"].isRetired = true // no listing has it after a restart
+	f.remove("stock.csv")
+	f.settle() // it retires
 
+	f.add("stock-2027-01-04.csv.gz", string(compress([]byte("a\n"))))
 	f.add("stock-2027-01-05.csv", "b\n")
 	f.expect(map[string]int64{"stock.csv": 1, "stock-2027-01-05.csv": 1})
 
@@ -279,4 +284,32 @@ func TestDeletingAFileThatTheLogHasReadIsNoGap(t *testing.T) {
 	f.expect(map[string]int64{"stock.csv": 3})
 	f.remove("stock-1.csv")
 	f.expect(map[string]int64{"stock.csv": 3})
+}
+
+func TestAnOldPositionGetsAChecksumWhenItsFileGrows(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(10, 99))
+	f.expect(map[string]int64{"stock.csv": 10})
+	f.forgetSum("stock.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 11})
+
+	f.add("stock-2027-01-05.csv", snapshot(10, 99)+"b\n")
+	f.replace("stock.csv", "c\n")
+	f.expect(map[string]int64{"stock.csv": 12, "stock-2027-01-05.csv": 11})
+}
+
+func TestACopyOfTheNextFileIsAGapAlsoWhileTheLogIsEmpty(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "app.log")
+	f.add("app.log", "a\n")
+	f.readOn("app.log")
+
+	f.remove("app.log")
+	f.add("app-20270101.log", "b\n")
+	f.add("app.log", "")
+	if p := f.readOn("app.log"); !errors.Is(p.err, connectors.ErrGap) {
+		t.Error(p.err)
+	}
 }

@@ -170,9 +170,9 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 		return rivals, err
 	}
 
-	// Only files from before the log's claim are left to other partitions. Compression hides how old one is.
-	isNewer := at.claim.Folder > 0 && birthTime(f) > at.claim.Folder
-	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || !isNewer && changeTime(file.path) != file.modified()) {
+	// Only files from before the log's claim are left to other partitions. A rotation that compresses one hides its age.
+	isNewer := at.claim.Folder > 0 && birthTime(f) > at.claim.Folder && (file.name.isPlain || !at.Log.hasShape(file.name))
+	if _, index := file.name.splitIndex(); index >= 0 && !isNewer && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
 		result.wasShifted = true
 	}
 
@@ -294,8 +294,6 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 		return l.judgeLeftCopy(ctx, f, view.leftCopy, log, at)
 	case view.own < 0:
 		return guess, nil // the log has ended, or its run is ahead of its checkpoint
-	case index > view.own && view.live == nil:
-		return guess, nil // no run of the log starts unless its name returns
 	case index >= view.first:
 		return wait, nil
 	case !file.name.isPlain && slices.ContainsFunc(view.files[view.first:], file.isMadeFrom):

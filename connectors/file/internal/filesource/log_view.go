@@ -23,6 +23,7 @@ type logView struct {
 	older  []logFile // they existed when the log was claimed empty
 
 	leftCopy   *logFile // has the text of the position, but is left to its own partition
+	hasExports bool     // a file beside the log may be another partition's
 	keepsInode bool     // the live file is that of the position, though it may have been emptied
 }
 
@@ -35,6 +36,7 @@ func (s *Source) viewLog(ctx context.Context, path string, at logPosition) (*log
 	}
 
 	view := &logView{live: live}
+	view.hasExports = slices.ContainsFunc(rotated, func(file logFile) bool { return file.name.shape != "" && s.partitionAt(file.path) != "" })
 	if live != nil && at.hasFile() {
 		view.keepsInode, err = live.check(func(f *os.File) (bool, error) { return s.hasInodeOf(f, at.trace()), nil })
 		if err != nil {
@@ -155,7 +157,9 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
 		file.shortSum = sum
 		return (head.HasRecord || sum.Zeros > 0) && (at.Log.hasShape(file.name) || file.modified() <= at.Log.Modified), err
-	case v.live != nil && (!file.name.isPlain || v.isLiveAfter(f)) || file.name.shape == "" || file.source.partitionAt(file.path) == "" || at.Offset > 0 && !at.AtEnd:
+	case v.live != nil && (!file.name.isPlain || v.isLiveAfter(f)), file.name.shape == "", at.Offset > 0 && !at.AtEnd:
+		return true, nil
+	case file.source.partitionAt(file.path) == "" && (v.live != nil || !v.hasExports):
 		return true, nil
 	}
 
@@ -273,9 +277,12 @@ func (v *logView) earliest(from int) int64 {
 	return earliest
 }
 
-// firstAfter returns the index of the first file that was written to after a time, or -1.
-func (v *logView) firstAfter(time int64) int {
-	return slices.IndexFunc(v.files, func(file logFile) bool { return file.modified() > time })
+// hasFileAfter reports whether a file that may be the log's was written to after a time.
+func (v *logView) hasFileAfter(time int64) bool {
+	isLater := func(file logFile) bool { return file.modified() > time }
+	isUnread := func(file logFile) bool { return isLater(file) && file.source.partitionAt(file.path) == "" }
+
+	return slices.ContainsFunc(v.files, isLater) || v.live != nil && slices.ContainsFunc(v.others, isUnread)
 }
 
 func (v *logView) hasLiveContent() bool { return v.live != nil && v.live.id.HeadLen > 0 }

@@ -153,6 +153,7 @@ func (l *RotatedLog) isAtPath() bool {
 func (l *RotatedLog) view(ctx context.Context) (*logView, error) {
 	if l.current != nil {
 		l.at.Position, l.at.id = l.current.Position(), l.current.Identity()
+		l.at.lacksSum = l.at.lacksSum && !l.at.Sum.HasText()
 	}
 
 	view, err := l.source.viewLog(ctx, l.path, l.at)
@@ -236,7 +237,7 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 		if next, index, err = l.pickLater(ctx, view); next == nil {
 			return nil, cmp.Or(err, connectors.ErrEndOfInput)
 		}
-	} else if kept == nil && !view.hasLiveContent() && view.firstAfter(l.at.Log.Modified) < 0 {
+	} else if kept == nil && !view.hasLiveContent() && !view.hasFileAfter(l.at.Log.Modified) {
 		return nil, connectors.ErrEndOfInput
 	}
 
