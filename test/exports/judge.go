@@ -52,8 +52,8 @@ type account struct {
 	hasCause     bool // for a gap or a warning
 	reports      int  // gaps and warnings
 	arrived      map[string]int
-	last         string // the payload that arrived last
-	isOldRelease bool   // it has loaded that row
+	ends         map[*file]int // of the last row that has arrived from each file
+	isOldRelease bool          // it has loaded the last row
 }
 
 // admission lets a reader skip the rows of a file that begin before an offset.
@@ -69,7 +69,7 @@ func (f *Folder) NewJudge() *Judge {
 	j := &Judge{folder: f, arrived: map[string]int{}, strays: map[string]int{}, strayGaps: map[*file]bool{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
 		hasGap: map[*file]bool{}, continued: map[string]bool{}}
 	for _, name := range f.names {
-		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}}
+		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}, ends: map[*file]int{}}
 	}
 
 	f.judges = append(f.judges, j)
@@ -94,7 +94,13 @@ func (j *Judge) Load(name, payload string) {
 	}
 
 	account.arrived[payload]++
-	account.last, account.isOldRelease = payload, j.IsOldRelease
+	account.isOldRelease = j.IsOldRelease
+	for _, file := range j.folder.files {
+		if end, hasRow := file.ends[payload]; hasRow && j.mayRead(account, file.fileName) {
+			account.ends[file] = max(account.ends[file], end)
+		}
+	}
+
 	j.applyRulesTo(account)
 }
 
@@ -144,11 +150,11 @@ func (j *Judge) applyRules() {
 	}
 }
 
-// applyRulesTo looks for files that a reader may take for the one whose row it has loaded last, if that has gone.
+// applyRulesTo looks for files that a reader may take for one whose rows it has loaded.
 func (j *Judge) applyRulesTo(account *account) {
 	for i, old := range j.folder.files {
-		end, hasRow := old.ends[account.last]
-		if !hasRow || account.arrived[account.last] == 0 || !j.mayRead(account, old.fileName) {
+		end, hasRow := account.ends[old]
+		if !hasRow {
 			continue
 		}
 
@@ -177,7 +183,7 @@ func (j *Judge) applyRulesTo(account *account) {
 					j.admit(next, SameHead, end)
 				}
 			case !next.isNumbered || next.isGone:
-			case account.last != "" && bytes.HasPrefix(next.text, old.text[:end]):
+			case len(bytes.Trim(old.text[:end], "\x00\n")) > 0 && bytes.HasPrefix(next.text, old.text[:end]):
 				j.admit(next, SameText, end)
 			case j.isOverwritten(i) && len(next.writtenText()) < end && bytes.HasPrefix(next.text, old.text[:head]):
 				j.admit(next, ShortCopy, end)

@@ -21,8 +21,8 @@ func (r *Reader) IdleState() idle.State {
 		return idle.State{IsBusy: true, Waits: waitsForLines}
 	case r.AwaitsLineEnd():
 		return idle.State{Waits: waitsForLineEnd}
-	case r.hasRest:
-		return idle.State{Waits: waitsForRest}
+	case r.hasRest: // a small growth is decompressed only at the second look
+		return idle.State{IsBusy: r.content.BytesLeft(r.position.Offset) > 0, Waits: waitsForRest}
 	}
 
 	return idle.State{}

@@ -2,15 +2,17 @@ package filesource
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/idle"
 )
 
 // replace gives a name a new file, as a program does that writes to a temporary name first.
@@ -28,17 +30,6 @@ func (f scriptedFolder) readOn(name string) *simulatedPartition {
 	}
 
 	return p
-}
-
-// forgetSum makes a position look like that of an older release.
-func (f scriptedFolder) forgetSum(name string) {
-	f.Helper()
-	record := &f.partitions[name].record
-	at, err := records.ParsePosition(record.Position)
-	must(f, err)
-
-	at.Sum = records.Checksum{}
-	record.Position, record.Source = at.Encode(), at.File
 }
 
 func (f scriptedFolder) expectWarning(text string) {
@@ -75,18 +66,6 @@ func TestAnUnmatchedFileIsAGapUnlessExportsBeginAlike(t *testing.T) {
 	}
 }
 
-func TestAnOldPositionDoesNotMoveIntoTheMiddleOfARow(t *testing.T) {
-	t.Parallel()
-	f := newExportFolder(t, "*.csv")
-	f.add("stock.csv", snapshot(10, 99))
-	f.expect(map[string]int64{"stock.csv": 10})
-	f.forgetSum("stock.csv")
-
-	f.add("stock-2.csv", snapshot(20, 8))
-	f.replace("stock.csv", "new\n")
-	f.expect(map[string]int64{"stock.csv": 11, "stock-2.csv": 20})
-}
-
 func TestACopyReadsTheFileThatReplacesAnEmptyOne(t *testing.T) {
 	t.Parallel()
 	for onReplace, want := range map[string]int64{"warn": 1, "fail": -1} {
@@ -110,9 +89,9 @@ func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 	f.add("stock.2.csv.gz", string(compress([]byte("d\n"))))
 	f.expect(map[string]int64{"stock.csv": 1, "stock.1.csv": 1, "stock.2.csv.gz": 1})
 
-	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2, "stock.2.csv.gz": 2}
+	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2, "stock.2.csv.gz": -1} // it may be an old file, compressed
 	if at, _ := parseLogPosition(f.partitions["stock.csv"].record); at.Log.Born == 0 {
-		want["stock.1.csv"], want["stock.2.csv.gz"] = -1, -1 // nothing shows that the files are new
+		want["stock.1.csv"] = -1 // nothing shows that the file is new
 	}
 
 	f.awaitTick()
@@ -229,21 +208,6 @@ func TestDeletingTheArchiveOfAFinishedExportIsNoGap(t *testing.T) {
 	f.expect(map[string]int64{"part-1.csv": 1})
 }
 
-func TestAnOldPositionIsNotProvenByAWideHeader(t *testing.T) {
-	t.Parallel()
-	header := strings.Repeat("a", records.HeadBytes) + "\n"
-	f := newExportFolder(t, "*.csv*")
-	f.source.Config.Format, f.source.Config.CSV.Header = "csv", true
-	f.add("stock.csv", header+"1\n")
-	f.expect(map[string]int64{"stock.csv": 1})
-	f.forgetSum("stock.csv")
-
-	f.remove("stock.csv")
-	f.add("stock-2.csv.gz", string(compress([]byte(header+"2\n3\n"))))
-	f.add("stock.csv", header)
-	f.expect(map[string]int64{"stock.csv": -1, "stock-2.csv.gz": 2})
-}
-
 func TestACopyWaitsForAnExportThatHasBegunTheSameFile(t *testing.T) {
 	t.Parallel()
 	f := newExportFolder(t, "*.csv")
@@ -286,20 +250,6 @@ func TestDeletingAFileThatTheLogHasReadIsNoGap(t *testing.T) {
 	f.expect(map[string]int64{"stock.csv": 3})
 }
 
-func TestAnOldPositionGetsAChecksumWhenItsFileGrows(t *testing.T) {
-	t.Parallel()
-	f := newExportFolder(t, "*.csv")
-	f.add("stock.csv", snapshot(10, 99))
-	f.expect(map[string]int64{"stock.csv": 10})
-	f.forgetSum("stock.csv")
-	f.add("stock.csv", "a\n")
-	f.expect(map[string]int64{"stock.csv": 11})
-
-	f.add("stock-2027-01-05.csv", snapshot(10, 99)+"b\n")
-	f.replace("stock.csv", "c\n")
-	f.expect(map[string]int64{"stock.csv": 12, "stock-2027-01-05.csv": 11})
-}
-
 func TestACopyOfTheNextFileIsAGapAlsoWhileTheLogIsEmpty(t *testing.T) {
 	t.Parallel()
 	f := newExportFolder(t, "app.log")
@@ -312,4 +262,86 @@ func TestACopyOfTheNextFileIsAGapAlsoWhileTheLogIsEmpty(t *testing.T) {
 	if p := f.readOn("app.log"); !errors.Is(p.err, connectors.ErrGap) {
 		t.Error(p.err)
 	}
+}
+
+func TestAnExportIsReadBesideALogThatWasWrittenAgainAndLonger(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+
+	record := &f.partitions["stock.csv"].record
+	born := regexp.MustCompile(`"born":\d+`)
+	record.Position.Token = born.ReplaceAll(record.Position.Token, []byte(`"born":1`)) // a new file has got the inode
+
+	f.add("stock.3.csv", "a\nb\n")
+	f.add("stock.csv", "c\n")
+	if p := f.readOn("stock.3.csv"); len(p.pending) != 2 {
+		t.Errorf("it has read %q", p.pending)
+	}
+}
+
+func TestTheRestOfARenamedExportArrivesOnce(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock-2027-01-01.csv", "a\n")
+	f.expect(map[string]int64{"stock-2027-01-01.csv": 1})
+
+	f.rename("stock-2027-01-01.csv", "stock-2027-01-02.csv")
+	f.add("stock-2027-01-02.csv", "b\n")
+	f.expect(map[string]int64{"stock-2027-01-01.csv": 1, "stock-2027-01-02.csv": 2})
+}
+
+func TestACompressedFileThatIsReplacedBeforeItIsCompleteIsAGap(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.gz")
+	f.add("stock.csv.gz", string(compress([]byte("a\nhalf")))+"\x1f\x8b")
+	f.readOn("stock.csv.gz")
+
+	f.replace("stock.csv.gz", string(compress([]byte("b\n"))))
+	if f.expect(map[string]int64{"stock.csv.gz": -1}); f.arrived["half"] > 0 {
+		t.Error(f.arrived)
+	}
+}
+
+func TestACompressedFileStaysAwakeUntilItsEndIsRead(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.gz")
+	var text strings.Builder
+	for range 100 {
+		fmt.Fprintln(&text, f.random.Int64())
+	}
+
+	packed := string(compress([]byte(text.String())))
+	f.add("stock.csv.gz", packed[:len(packed)-30])
+	p := f.readOn("stock.csv.gz")
+
+	f.add("stock.csv.gz", packed[len(packed)-30:])
+	if f.readOn("stock.csv.gz"); len(p.pending) < 100 && !p.reader.(idle.Reader).IdleState().IsBusy {
+		t.Errorf("it may sleep after %d lines", len(p.pending))
+	}
+}
+
+func TestABlankLineBeginsTheNextFile(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "app.log")
+	f.add("app.log", "a\n")
+	f.readOn("app.log")
+
+	f.rename("app.log", "app.log.1")
+	f.add("app.log", "\n")
+	f.expect(map[string]int64{"app.log": 2})
+}
+
+func TestDeletingTheCopyOfAFinishedFileIsNoGap(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+	f.remove("stock.csv")
+	f.add("stock-2027-01-05.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+
+	f.remove("stock-2027-01-05.csv")
+	f.expect(map[string]int64{"stock.csv": 1})
 }

@@ -170,9 +170,9 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 		return rivals, err
 	}
 
-	// Only files from before the log's claim are left to other partitions. A rotation that compresses one hides its age.
-	isNewer := at.claim.Folder > 0 && birthTime(f) > at.claim.Folder && (file.name.isPlain || !at.Log.hasShape(file.name))
-	if _, index := file.name.splitIndex(); index >= 0 && !isNewer && (!file.name.isPlain || changeTime(file.path) != file.modified()) {
+	// Only files from before the log's claim are left to other partitions. Compression hides how old one is.
+	isNewer := at.claim.Folder > 0 && birthTime(f) > at.claim.Folder
+	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || !isNewer && changeTime(file.path) != file.modified()) {
 		result.wasShifted = true
 	}
 
@@ -254,7 +254,9 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 
 	if live, err := disk.OpenRegular(s.Spec.Access, log); err == nil {
 		defer live.Close()
-		switch isAtPath := s.isOriginal(live, at.trace()); {
+		switch isAtPath, err := s.isContinued(ctx, live, at.trace()); {
+		case err != nil:
+			return verdict{}, err
 		case isLogs:
 			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
 			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)

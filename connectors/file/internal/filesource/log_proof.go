@@ -84,11 +84,21 @@ func (s *Source) isRenamed(ctx context.Context, f *os.File, trace fileTrace) (bo
 		return born == trace.Born, nil
 	}
 
-	if !trace.Sum.HasText() {
+	if !trace.Sum.HasText() && !trace.isAfterRow {
 		return trace.ID.HeadLen > 0 || trace.TrustsHead, nil
 	}
 
 	return s.hasText(ctx, f, trace)
+}
+
+// isOnlyHeader reports whether a trace knows no more of f than its header, which other exports have too.
+func (s *Source) isOnlyHeader(ctx context.Context, f *os.File, trace fileTrace) (bool, error) {
+	if trace.Sum.HasText() {
+		return false, nil
+	}
+
+	head, err := s.sumText(ctx, f, trace.ID.HeadLen)
+	return head.IsHeader, err
 }
 
 // isMoved reports whether f is the file of a trace after it was renamed or compressed.
@@ -111,6 +121,16 @@ func (s *Source) hasInodeOf(f *os.File, trace fileTrace) bool {
 // isOriginal reports whether f has the inode, the creation time and the head of a trace.
 func (s *Source) isOriginal(f *os.File, trace fileTrace) bool {
 	return s.isSame(f, trace.ID) && s.hasInodeOf(f, trace)
+}
+
+// isContinued reports whether the file at a path continues a trace. A new file that has got its inode must have its text too.
+func (s *Source) isContinued(ctx context.Context, f *os.File, trace fileTrace) (bool, error) {
+	if isSame := s.isSame(f, trace.ID); !isSame || s.hasInodeOf(f, trace) {
+		return isSame, nil
+	}
+
+	trace.TrustsHead = true
+	return s.hasText(ctx, f, trace)
 }
 
 // beginsWith reports whether the plain file all begins with the whole text of part.

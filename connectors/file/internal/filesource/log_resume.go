@@ -117,10 +117,10 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	return l.openSuccessor(ctx, view)
 }
 
-// verifyOwn returns a gap unless the file at the path is that of the position. A new file that has got its inode must have its text too.
+// verifyOwn returns a gap unless the file at the path continues the position.
 func (l *RotatedLog) verifyOwn(ctx context.Context, f *os.File) error {
 	s, trace := l.source, l.at.trace()
-	if err := records.VerifyIdentity(f, l.at.id, s.Shared); err != nil || s.hasInodeOf(f, trace) {
+	if err := records.VerifyIdentity(f, l.at.id, s.Shared); err != nil {
 		return err
 	}
 
@@ -128,9 +128,12 @@ func (l *RotatedLog) verifyOwn(ctx context.Context, f *os.File) error {
 		return nil // it is read from its beginning, so nothing is skipped
 	}
 
-	trace.TrustsHead = true
-	if hasText, err := s.hasText(ctx, f, trace); hasText || err != nil {
+	if isContinued, err := s.isContinued(ctx, f, trace); isContinued || err != nil {
 		return err
+	}
+
+	if !s.isSame(f, trace.ID) {
+		return errMoved
 	}
 
 	return disk.GapError(fmt.Errorf("%s is not the file that was read so far, but a new one with the same inode", f.Name()))
@@ -158,11 +161,15 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 			}
 
 			isFound, err := file.check(func(f *os.File) (bool, error) {
-				if isLater, err := l.isLaterName(ctx, f, &file, l.path, l.at.trace()); !isLater || l.source.isSame(f, l.at.id) {
-					return isLater, err
+				if isLater, err := l.isLaterName(ctx, f, &file, l.path, l.at.trace()); !isLater {
+					return false, err
 				}
 
-				if !name.isTemporary && !slices.Contains(earlierPaths(&file), l.path) {
+				// If no rotation explains the name, its own partition reads the whole file.
+				isRotated := name.isTemporary || slices.Contains(earlierPaths(&file), l.path)
+				if l.source.isSame(f, l.at.id) {
+					return isRotated || !l.at.AtEnd || l.source.partitionAt(file.path) == "", nil
+				} else if !isRotated {
 					return false, nil
 				}
 
@@ -205,8 +212,11 @@ func (l *RotatedLog) isExcused(ctx context.Context) (bool, error) {
 			return true, err
 		}
 
-		isOwn := func(read fileTrace) bool { return read.ID.HasInodeOf(l.at.id) && read.Born == l.at.Log.Born }
-		if slices.ContainsFunc(at.Log.Finished, isOwn) {
+		isSameText := func(read fileTrace) bool { return read.Sum.HasText() && read.Sum == l.at.claim.Sum }
+		isOwn := func(read fileTrace) bool {
+			return isSameText(read) || read.ID.HasInodeOf(l.at.id) && read.Born == l.at.Log.Born
+		}
+		if slices.ContainsFunc(at.Log.Finished, isOwn) || isSameText(at.trace()) {
 			return true, nil
 		}
 

@@ -183,6 +183,10 @@ func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile,
 		}
 	}
 
+	if isHeader, err := s.isOnlyHeader(ctx, f, trace); isHeader && !hasSameLabel || err != nil {
+		return false, err
+	}
+
 	// Only a rotation changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
 	log := filepath.Join(filepath.Dir(file.path), file.name.log())
 	if _, err := os.Lstat(log); err == nil || log == l.path || hasSameLabel {

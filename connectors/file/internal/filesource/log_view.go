@@ -138,7 +138,7 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 	}
 
 	if at.lacksSum && !at.Log.hasShape(file.name) {
-		if head, err := file.source.sumText(ctx, f, trace.ID.HeadLen); head.IsHeader || err != nil {
+		if isHeader, err := file.source.isOnlyHeader(ctx, f, trace); isHeader || err != nil {
 			return false, err
 		}
 	}

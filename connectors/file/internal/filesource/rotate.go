@@ -241,9 +241,10 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 		return nil, connectors.ErrEndOfInput
 	}
 
-	if view.own >= 0 && !view.files[view.own].name.isPlain && l.current.IsTorn() {
+	// A writer that has died may leave a file that is cut off. But no rotation makes one, or deletes it at once.
+	if l.current.IsTorn() && (view.own < 0 || !view.files[view.own].name.isPlain) {
 		next.Close()
-		return nil, tornGap(view.files[view.own].path, l.path)
+		return nil, tornGap(l.file.Name())
 	}
 
 	if batch, isFinished, err := l.finishFile(ctx, mayHaveRest); !isFinished {
@@ -270,10 +271,10 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 	return nil, l.resume(ctx)
 }
 
-func tornGap(path, log string) error {
+func tornGap(path string) error {
 	return &connectors.Error{
 		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: %s continues the log %s, but its compressed data is cut off", connectors.ErrGap, path, log),
+		Err:   fmt.Errorf("%w: another file follows %s, but its compressed data is cut off", connectors.ErrGap, path),
 		Hint:  "put the whole file back, or reset the position to accept the loss of its end",
 	}
 }
@@ -308,7 +309,7 @@ func (l *RotatedLog) pickLater(ctx context.Context, view *logView) (*os.File, in
 		return f, index, err
 	}
 
-	if text, err := l.source.sumText(ctx, f, claimedBytes); !text.HasRecord && !text.HasMore || err != nil {
+	if text, err := l.source.sumText(ctx, f, claimedBytes); !text.HasRecord && !text.HasMore && (!text.IsBlank || !text.EndsLine) || err != nil {
 		f.Close()
 		return nil, 0, err
 	}
