@@ -126,6 +126,12 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
+	// Two partitions may wait for each other if one has the text of the other's file.
+	isContested := func(f *file) bool { return f.fileName == reporter.fileName && j.admitted[f].rule == SameText }
+	if strings.Contains(text, "was renamed by a rotation") && slices.ContainsFunc(j.folder.files, isContested) {
+		return
+	}
+
 	// Nothing tells a new file that nobody reads from the copy of a log that was filled and emptied again.
 	wasEmpty := func(f *file) bool { return f.fileName == reporter.fileName && f.wasEmpty }
 	isUnread := func(f *file) bool {
@@ -239,14 +245,17 @@ type debt struct {
 }
 
 func (j *Judge) debts() map[string]debt {
-	debts := map[string]debt{}
+	debts, isStopped := map[string]debt{}, map[string]bool{}
 	for _, file := range j.folder.files {
 		isMatched := j.isMatched(file)
 		if !isMatched && (!file.isNumbered || !j.continued[file.family]) {
 			continue
 		}
 
-		isDemanded := j.folder.isInDoubt(file)
+		// A partition that has had to stop can't follow what comes later under its name.
+		isDemanded := j.folder.isInDoubt(file) || isStopped[file.name]
+		isStopped[file.name] = isDemanded && j.hasGap[file]
+
 		rows := slices.Concat(file.rows, file.rest)
 		if file.isNumbered && j.continued[file.family] {
 			rows = append(rows, file.pauses...) // the last line of a rotated file needs no line end

@@ -448,6 +448,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	r.content.Release(r.position.Offset)
+	r.positionChecked = true // the delimiter before it has been released
 	r.updateEstimate(b, from.Offset)
 
 	end := r.position

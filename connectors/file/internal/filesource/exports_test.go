@@ -23,8 +23,13 @@ func TestExportHistories(t *testing.T) {
 		count = 150
 	}
 
+	seeds := []int{701100985} // a compressed file grows between two looks at it
+	for i := range count {
+		seeds = append(seeds, first+i)
+	}
+
 	rows, skipped := 0, map[exports.Rule]int{}
-	for seed := first; seed < first+count; seed++ {
+	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			h := newExportHistory(t, seed)
 			h.play()

@@ -30,8 +30,6 @@ const claimMark = "~"
 // logClaim is what the first claim of a log has seen, beside the identity of its first file. It is zero if an older release made it.
 type logClaim struct {
 	Born int64 `json:"born,omitempty"`
-	// Folder is when the folder had last changed, so no file that it had was created later.
-	Folder int64 `json:"folder,omitempty"`
 	// Sum covers up to claimedBytes of the text, if that has a record. It serves as proof until a position is committed.
 	Sum records.Checksum `json:"sum,omitzero"`
 
@@ -130,7 +128,7 @@ func (s *Source) claimLog(ctx context.Context, path string) (string, error) {
 	}
 
 	defer f.Close()
-	claim := logClaim{Born: birthTime(f), Folder: changeTime(filepath.Dir(path))}
+	claim := logClaim{Born: birthTime(f)}
 	info, statErr := f.Stat()
 	id, idErr := records.ReadIdentity(f, s.Shared, records.HeadBytes)
 	text, sumErr := s.SumText(ctx, f, claimedBytes)

@@ -94,7 +94,6 @@ func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 		want["stock.1.csv"] = -1 // nothing shows that the file is new
 	}
 
-	f.awaitTick()
 	f.replace("stock.1.csv", "c\n")
 	f.replace("stock.2.csv.gz", string(compress([]byte("e\n"))))
 	f.expect(want)
@@ -344,4 +343,59 @@ func TestDeletingTheCopyOfAFinishedFileIsNoGap(t *testing.T) {
 
 	f.remove("stock-2027-01-05.csv")
 	f.expect(map[string]int64{"stock.csv": 1})
+}
+
+func TestAnExportThatIsWrittenAfterTheLogWasReplacedIsNotItsCopy(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+	f.add("stock-2027-01-05.csv", "")
+	f.replace("stock.csv", "half")
+	f.readOn("stock.csv")
+
+	f.add("stock-2027-01-05.csv", "a\nb\n")
+	if p := f.readOn("stock-2027-01-05.csv"); !slices.Equal(p.pending, []string{"b"}) {
+		t.Errorf("it has read %q", p.pending)
+	}
+}
+
+func TestACompressedFileThatAnotherPartitionHasFinishedMayGrow(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv*")
+	f.add("stock.csv", "x\n")
+	f.add("stock-1.csv", "a\nb\nc\nd\n")
+	f.list()
+	f.step(f.partitions["stock-1.csv"], false, false) // only the claim
+	f.killAll()
+	f.add("stock-1.csv.gz", string(compress([]byte(f.read("stock-1.csv")))))
+	f.remove("stock-1.csv")
+	f.step(f.partitions["stock-1.csv"], true, false)
+	f.commit(f.readOn("stock-1.csv"))
+	f.expect(map[string]int64{"stock.csv": 1, "stock-1.csv": 4})
+
+	f.add("stock-1.csv.gz", string(compress([]byte("e\n"))))
+	f.expect(map[string]int64{"stock.csv": 1, "stock-1.csv": 4, "stock-1.csv.gz": 1})
+}
+
+func TestAnEmptyLogThatIsCopiedWhileItIsOpenedGetsAWarning(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "app.log")
+	f.add("app.log", "")
+	f.list()
+	p := f.partitions["app.log"]
+	f.step(p, false, false) // only the claim
+	f.killAll()
+
+	f.source.listings.readNames = func(dir string) ([]string, error) {
+		names, err := readDirectory(dir)
+		f.source.listings.readNames = nil
+		f.add("app.log", "a\n")
+		f.add("app.1.log", "a\n")
+		f.empty("app.log")
+		return names, err
+	}
+
+	f.expect(map[string]int64{})
+	f.expectWarning("app.1.log may be a rotated copy")
 }

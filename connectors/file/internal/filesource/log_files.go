@@ -19,13 +19,13 @@ import (
 
 // logFile is a listed file that may belong to a log: the live one, or one with a rotated name.
 type logFile struct {
-	source   *Source
-	path     string
-	info     fs.FileInfo
-	name     rotatedName      // zero for the live file
-	id       records.Identity // only of the live file, which may be emptied after the listing
-	match    textMatch        // with the text of the position, if this is its copy
-	shortSum records.Checksum // of a copy that lacks the end of the position's text
+	source  *Source
+	path    string
+	info    fs.FileInfo
+	name    rotatedName      // zero for the live file
+	id      records.Identity // only of the live file, which may be emptied after the listing
+	match   textMatch        // with the text of the position, if this is its copy
+	copySum records.Checksum // of a copy that lacks the end of the position's text, or if the position has no checksum
 }
 
 // errMoved means that a file is not at its path any more. The caller lists the files again.
@@ -149,6 +149,11 @@ func (l *logFile) open() (*os.File, error) {
 	}
 
 	return f, nil
+}
+
+// hasChanged reports whether the live file was emptied since it was listed. An empty one shows that only by its time.
+func (l *logFile) hasChanged(f *os.File, now fs.FileInfo) bool {
+	return !l.source.isSame(f, l.id) || l.id.HeadLen == 0 && !now.ModTime().Equal(l.info.ModTime())
 }
 
 // check opens the file for a test.

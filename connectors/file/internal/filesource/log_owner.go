@@ -170,8 +170,9 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 		return rivals, err
 	}
 
-	// Only files from before the log's claim are left to other partitions. Compression hides how old one is.
-	isNewer := at.claim.Folder > 0 && birthTime(f) > at.claim.Folder
+	// A file that was created after the log's last change has never been the log. Compression hides how old one is.
+	changed := changeTime(log)
+	isNewer := changed > 0 && birthTime(f) > changed
 	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || !isNewer && changeTime(file.path) != file.modified()) {
 		result.wasShifted = true
 	}

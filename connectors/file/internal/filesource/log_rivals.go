@@ -148,7 +148,8 @@ func (l *RotatedLog) isReadAt(ctx context.Context, f *os.File, file *logFile, ea
 
 		// A partition that was at the end of its file may retire when that is compressed. Only the file's own partition steps in.
 		isCurrent := i == len(at.Log.Finished)
-		if isCurrent && (!at.AtEnd || file.path != l.path || l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
+		isPackedSince := !file.name.isPlain && filepath.Ext(earlier) != file.name.packing
+		if isCurrent && (!at.AtEnd || file.path != l.path || !isPackedSince && l.source.isSame(f, trace.ID) || l.source.hasFileAt(earlier, trace)) {
 			return true, nil
 		}
 
@@ -188,8 +189,9 @@ func (l *RotatedLog) isLaterName(ctx context.Context, f *os.File, file *logFile,
 	}
 
 	// Only a rotation changes the number of a file that it compresses. So without a log, part-2.csv.gz can't come from part-1.csv.
+	// In the middle of a rotation, the log has taken the earlier name.
 	log := filepath.Join(filepath.Dir(file.path), file.name.log())
-	if _, err := os.Lstat(log); err == nil || log == l.path || hasSameLabel {
+	if changeTime(log) != 0 || changeTime(earlier) != 0 || log == l.path || hasSameLabel {
 		return true, nil
 	}
 

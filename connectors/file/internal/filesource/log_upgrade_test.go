@@ -96,3 +96,19 @@ func TestAnOldPositionGetsAChecksumWhenItsFileGrows(t *testing.T) {
 	f.replace("stock.csv", "c\n")
 	f.expect(map[string]int64{"stock.csv": 12, "stock-2027-01-05.csv": 11})
 }
+
+func TestWhatIsAddedToTheCopyOfAnOldPositionArrives(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", snapshot(10, 99))
+	f.expect(map[string]int64{"stock.csv": 10})
+	f.forgetSum("stock.csv")
+
+	f.add("stock-1.csv", snapshot(9, 99))
+	f.empty("stock.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 11})
+
+	f.add("stock-1.csv", "b\n")
+	f.expect(map[string]int64{"stock.csv": 11, "stock-1.csv": 1})
+}

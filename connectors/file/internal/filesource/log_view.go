@@ -137,6 +137,10 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 		return false, err
 	}
 
+	if at.lacksSum {
+		file.copySum = sum
+	}
+
 	if at.lacksSum && !at.Log.hasShape(file.name) {
 		if isHeader, err := file.source.isOnlyHeader(ctx, f, trace); isHeader || err != nil {
 			return false, err
@@ -155,9 +159,9 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 
 		// A header proves nothing. And a copy is made before the lines that it lacks, unless it was compressed later.
 		head, err := file.source.sumText(ctx, f, trace.ID.HeadLen)
-		file.shortSum = sum
+		file.copySum = sum
 		return (head.HasRecord || sum.Zeros > 0) && (at.Log.hasShape(file.name) || file.modified() <= at.Log.Modified), err
-	case v.live != nil && (!file.name.isPlain || v.isLiveAfter(f)), file.name.shape == "", at.Offset > 0 && !at.AtEnd:
+	case v.live != nil && (!file.name.isPlain || v.isLiveAfter(f, file)), file.name.shape == "", at.Offset > 0 && !at.AtEnd:
 		return true, nil
 	case file.source.partitionAt(file.path) == "" && (v.live != nil || !v.hasExports):
 		return true, nil
@@ -174,9 +178,9 @@ func (v *logView) isCopyOf(ctx context.Context, f *os.File, file *logFile, at lo
 }
 
 // isLiveAfter reports whether the live file has changed since a copy was made. A truncation may follow within one tick of the clock.
-func (v *logView) isLiveAfter(f *os.File) bool {
-	born, changed := birthTime(f), changeTime(v.live.path)
-	return born < changed || born == changed && v.keepsInode
+func (v *logView) isLiveAfter(f *os.File, file *logFile) bool {
+	made, changed := max(birthTime(f), file.modified()), changeTime(v.live.path)
+	return made < changed || made == changed && v.keepsInode
 }
 
 // isPast reports whether a file that begins like that of the position comes before it.
@@ -256,7 +260,7 @@ func isShiftedUp(older, newer logFile) bool {
 		!older.name.isTemporary && !newer.name.isTemporary
 }
 
-// changeTime returns when a file was last written to or renamed. If the file has gone, opening it tells.
+// changeTime returns when a file was last written to or renamed. It is 0 if the file has gone.
 func changeTime(path string) int64 {
 	var info unix.Stat_t
 	_ = unix.Stat(path, &info)

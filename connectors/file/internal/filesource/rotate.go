@@ -356,8 +356,8 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	claim, isNext := l.claim, at.Offset == 0
 	claim.Record.Source, at.File = "", ""
 	if at.Offset > 0 && view != nil && index < len(view.files) {
-		if short := view.files[index].shortSum; short.HasText() {
-			at.Offset, at.Sum = min(at.Offset, short.End), short
+		if sum := view.files[index].copySum; sum.HasText() {
+			at.Offset, at.Sum = min(at.Offset, sum.End), sum
 		}
 	}
 
@@ -378,7 +378,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	// The reader notices only changes after it was made.
-	if f.Name() == l.path && (view != nil && !l.source.isSame(f, view.live.id) || !isNext && !l.source.isSame(f, l.at.id)) {
+	if f.Name() == l.path && (view != nil && view.live.hasChanged(f, info) || !isNext && !l.source.isSame(f, l.at.id)) {
 		return errors.Join(errMoved, next.Close())
 	}
 
