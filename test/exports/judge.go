@@ -126,9 +126,9 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
-	// Two partitions may wait for each other if one has the text of the other's file.
+	// If a file has the text of another partition's, it may be unclear where its own rows begin.
 	isContested := func(f *file) bool { return f.fileName == reporter.fileName && j.admitted[f].rule == SameText }
-	if strings.Contains(text, "was renamed by a rotation") && slices.ContainsFunc(j.folder.files, isContested) {
+	if kind == "gap" && slices.ContainsFunc(j.folder.files, isContested) {
 		return
 	}
 

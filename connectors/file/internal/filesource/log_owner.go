@@ -316,6 +316,10 @@ func (l *RotatedLog) judgeLeftCopy(ctx context.Context, f *os.File, file *logFil
 	}
 
 	hasRest, err := l.takeRest(ctx, f, file, at.trace())
+	if hasRest && err == nil && l.endsAtEnd() {
+		err = l.awaitRival(log) // it may have begun the file before that grew
+	}
+
 	return verdict{waitsFor: log, isGuess: true, repeats: !hasRest}, err
 }
 

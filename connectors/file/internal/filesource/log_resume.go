@@ -165,10 +165,11 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 					return false, err
 				}
 
-				// If no rotation explains the name, its own partition reads the whole file.
+				// Its own partition reads the whole file if no rotation explains the name, or if only an inode is known.
 				isRotated := name.isTemporary || slices.Contains(earlierPaths(&file), l.path)
 				if l.source.isSame(f, l.at.id) {
-					return isRotated || !l.at.AtEnd || l.source.partitionAt(file.path) == "", nil
+					isLeft := !isRotated && l.at.AtEnd || l.at.id.HeadLen == 0 && l.at.Log.Born == 0
+					return !isLeft || l.source.partitionAt(file.path) == "", nil
 				} else if !isRotated {
 					return false, nil
 				}

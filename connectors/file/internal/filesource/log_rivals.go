@@ -34,8 +34,8 @@ func (l *RotatedLog) isTaken(ctx context.Context, view *logView) (bool, error) {
 	return own.check(func(f *os.File) (bool, error) {
 		rival, hasRead, err := l.findRival(ctx, f, own)
 
-		// An export that began with the text of the log, and had more, was no copy while the log was at its path.
-		if !hasRead && err == nil && own.match == longerText && !l.at.Log.Renames {
+		// An export with the text of the log wasn't taken for its copy while the log was at its path.
+		if !hasRead && err == nil && (own.match == longerText || own.match != otherText && !hasShape) && !l.at.Log.Renames {
 			err = l.awaitRival(rival)
 		}
 
@@ -49,7 +49,7 @@ func (l *RotatedLog) awaitRival(rival string) error {
 		return nil
 	}
 
-	l.waiting = idle.State{IsBusy: true, Waits: "the log may continue in " + rival + ", so it waits to see whether the partition of that file reads it"}
+	l.waiting = idle.State{IsBusy: true, Waits: "the partition of " + rival + " may have begun the same file, so it waits for that one's commit"}
 	return errUndecided
 }
 

@@ -37,6 +37,7 @@ func (l *RotatedLog) openSuccessor(ctx context.Context, view *logView) error {
 
 	if !view.hasLiveContent() {
 		defer f.Close()
+		l.waiting.IsBusy = view.hasExports && l.at.Offset > 0 // one of them may get the text of the position, and wait for the log
 		if l.isNew || !errors.Is(records.VerifyIdentity(f, l.at.id, l.source.Shared), records.ErrRewritten) {
 			return nil
 		}

@@ -112,3 +112,22 @@ func TestWhatIsAddedToTheCopyOfAnOldPositionArrives(t *testing.T) {
 	f.add("stock-1.csv", "b\n")
 	f.expect(map[string]int64{"stock.csv": 11, "stock-1.csv": 1})
 }
+
+func TestAnOldClaimOfAnEmptyFileLeavesItsInodeToAnotherPartition(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.source.Spec.ExitOnEmpty = true
+	f.add("part.2.csv", "")
+	f.expect(map[string]int64{})
+
+	record := &f.partitions["part.2.csv"].record
+	id, err := records.ParseIdentity(record.Source)
+	must(t, err)
+	record.Source = id.String()
+
+	f.rename("part.2.csv", "part.1.csv")
+	f.add("part.1.csv", "a\n")
+	if p := f.readOn("part.2.csv"); len(p.pending) > 0 {
+		t.Errorf("it has read %q", p.pending)
+	}
+}

@@ -31,8 +31,12 @@ type simulatedNode struct {
 	partitions map[string]*simulatedPartition // also retired ones
 	wasListed  bool
 	mayFreeze  bool
+	freezes    int // in the current step
 	committed  int // lines
 }
+
+// maxFreezes lets each step end. A partition starts over after a rotation, and each freeze may bring another.
+const maxFreezes = 50
 
 // writers change the files of a simulatedNode, and judge what it does.
 type writers interface {
@@ -109,7 +113,8 @@ func (n *simulatedNode) awaitTick() {
 
 // freeze lets the writers act in the middle of a step of the node.
 func (n *simulatedNode) freeze() {
-	if n.mayFreeze && n.random.IntN(25) == 0 {
+	if n.mayFreeze && n.freezes < maxFreezes && n.random.IntN(25) == 0 {
+		n.freezes++
 		n.note("freeze")
 		n.writers.act(1 + n.random.IntN(12))
 		n.note("thaw")
@@ -213,6 +218,7 @@ func (n *simulatedNode) stop(p *simulatedPartition) {
 
 // step opens a partition or reads a batch. It reports whether another step may do more.
 func (n *simulatedNode) step(p *simulatedPartition, commits, isKilled bool) bool {
+	n.freezes = 0
 	stamp, err := n.source.Stamp(p.Partition)
 	must(n, err)
 	switch {

@@ -37,6 +37,7 @@ type RotatedLog struct {
 	rechecked     bool  // current was read again after a later file had records
 	isBusy        bool  // see IdleState
 	isCopy        bool  // current is a copy of the position's file
+	isShortCopy   bool  // it ends before the position, so only leaveFile may find that it has grown
 	wasFinished   bool  // this run has read the position's file to its end after it had left the path
 	hasLeftFolder bool  // that file was moved to another folder
 	openedAt      int64 // when current had last been written to before it was opened
@@ -97,6 +98,10 @@ func (l *RotatedLog) readOrMove(ctx context.Context) (*message.Batch, error) {
 
 	if l.at.id.HeadLen == 0 && !l.at.AtEnd && !l.endsAtEnd() {
 		return l.leaveEmpty()
+	}
+
+	if l.isShortCopy {
+		return l.leaveFile(ctx, false)
 	}
 
 	batch, err := l.current.Read(ctx)
@@ -353,10 +358,11 @@ func (l *RotatedLog) pickNext(ctx context.Context, view *logView, from int) (f *
 // openAt makes f the current file, and takes it. If f is from a view, it has the index there.
 func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, index int) error {
 	isOwn := l.source.isSame(f, l.at.id) || !l.at.hasFile()
-	claim, isNext := l.claim, at.Offset == 0
+	claim, isNext, isShort := l.claim, at.Offset == 0, false
 	claim.Record.Source, at.File = "", ""
 	if at.Offset > 0 && view != nil && index < len(view.files) {
 		if sum := view.files[index].copySum; sum.HasText() {
+			isShort = sum.End < at.Offset
 			at.Offset, at.Sum = min(at.Offset, sum.End), sum
 		}
 	}
@@ -364,7 +370,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	var next *records.Reader
 	info, err := f.Stat()
 	if err == nil {
-		if isNext && l.rest.file != nil && os.SameFile(info, l.rest.file) {
+		if l.rest.file != nil && os.SameFile(info, l.rest.file) && l.rest.after.End > at.Offset {
 			at.Offset, at.Sum = l.rest.after.End, l.rest.after
 		}
 
@@ -410,7 +416,7 @@ func (l *RotatedLog) openAt(f *os.File, at records.Position, view *logView, inde
 	}
 
 	l.isNew, l.wasFinished, l.isCopy = false, false, !isOwn && !isNext
-	l.file = f
+	l.file, l.isShortCopy = f, isShort
 	return l.switchReader(next)
 }
 
