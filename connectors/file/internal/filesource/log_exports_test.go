@@ -399,3 +399,16 @@ func TestAnEmptyLogThatIsCopiedWhileItIsOpenedGetsAWarning(t *testing.T) {
 	f.expect(map[string]int64{})
 	f.expectWarning("app.1.log may be a rotated copy")
 }
+
+func TestALongerCopyIsReadWhileTheLogIsEmpty(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv")
+	f.add("stock.csv", "a\n")
+	f.commit(f.readOn("stock.csv"))
+
+	f.add("stock.2.csv", "a\nb\n")
+	f.replace("stock.csv", "")
+	if p := f.readOn("stock.csv"); !slices.Equal(p.pending, []string{"b"}) {
+		t.Errorf("it has read %q", p.pending)
+	}
+}

@@ -210,12 +210,17 @@ func (l *RotatedLog) openCopy(ctx context.Context, lost error) error {
 		return lost
 	}
 
+	return l.openOwnOf(view)
+}
+
+// openOwnOf continues at the position of the current file in the copy that a view has.
+func (l *RotatedLog) openOwnOf(view *logView) error {
 	f, err := view.files[view.own].open()
 	if err != nil {
 		return err
 	}
 
-	return l.openAt(f, l.at.Position, view, view.own)
+	return l.openAt(f, l.current.Position(), view, view.own)
 }
 
 // leaveFile moves on from the end of the current file, if a later one has records. It may first return a last batch.
@@ -228,6 +233,11 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 	view, err := l.view(ctx)
 	if err != nil {
 		return nil, err
+	}
+
+	// A copy with more text than the position is an export, or has the last line without its end.
+	if view.own >= 0 && view.files[view.own].match == longerText {
+		return nil, l.openOwnOf(view)
 	}
 
 	kept, err := l.nextKept(ctx, view)
@@ -255,16 +265,6 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 	if batch, isFinished, err := l.finishFile(ctx, mayHaveRest); !isFinished {
 		next.Close()
 		return batch, err
-	}
-
-	// Only an export can have more text than the file that it seemed to be a copy of.
-	if next != nil && view.files[view.own].match == longerText {
-		next.Close()
-		if next, err = view.files[view.own].open(); err != nil {
-			return nil, err
-		}
-
-		return nil, l.openAt(next, l.current.Position(), view, view.own)
 	}
 
 	if next != nil {
