@@ -64,7 +64,7 @@ type file struct {
 	isGone     bool
 	isReturned bool // it came after an earlier file of the name was deleted
 	isInPlace  bool // it has overwritten the earlier file
-	wasEmpty   bool // it had no whole row at some time
+	wasEmpty   bool // it had no whole row with text at some time
 	isSettled  bool // it hasn't changed since all readers caught up
 
 	text    []byte
@@ -320,7 +320,8 @@ func (f *Folder) write(file *file, path string, mayPause bool) {
 	f.must(errors.Join(err, out.Close()))
 
 	file.written, file.isSettled, file.inode = end, false, f.stat(path).Ino
-	file.wasEmpty = file.wasEmpty || len(file.rows) == 0 || len(file.writtenText()) < file.ends[file.rows[0].payload]
+	first := slices.IndexFunc(file.rows, func(r row) bool { return r.payload != "" })
+	file.wasEmpty = file.wasEmpty || first < 0 || len(file.writtenText()) < file.ends[file.rows[first].payload]
 	if line := file.unfinishedLine(); line != "" {
 		file.pauses = append(file.pauses, row{line, f.payloadOf(line)})
 	}

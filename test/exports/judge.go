@@ -126,6 +126,13 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
+	// A numbered file that has gone may have been shifted to this name.
+	for _, other := range j.accounts {
+		if other.hasCause && other.isNumbered && other.family == reporter.family && strings.Contains(text, "was renamed by a rotation") {
+			return
+		}
+	}
+
 	// If a file has the text of another partition's, it may be unclear where its own rows begin.
 	isContested := func(f *file) bool { return f.fileName == reporter.fileName && j.admitted[f].rule == SameText }
 	if kind == "gap" && slices.ContainsFunc(j.folder.files, isContested) {

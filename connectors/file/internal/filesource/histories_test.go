@@ -170,7 +170,7 @@ func (h *history) noteGap(p *simulatedPartition) {
 	l := h.loggerOf(p.ID)
 	h.reported[l] = p.err
 	isLeft := func(file *writtenFile) bool { return file.path == "" && slices.Contains(file.lines, h.lastLines[p.ID]) }
-	if slices.ContainsFunc(l.files[:max(len(l.files)-2, 0)], isLeft) && strings.Contains(p.err.Error(), "was written to after the position") {
+	if slices.ContainsFunc(l.files[:max(len(l.files)-2, 0)], isLeft) {
 		h.causes[l] = "the file of the position was deleted, and later ones were rotated"
 	}
 }

@@ -412,3 +412,17 @@ func TestALongerCopyIsReadWhileTheLogIsEmpty(t *testing.T) {
 		t.Errorf("it has read %q", p.pending)
 	}
 }
+
+func TestAFinishedFileIsNoGapAfterOneWithAnOldTime(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "stock.csv")
+	f.add("stock.csv", "a\n")
+	f.expect(map[string]int64{"stock.csv": 1})
+	f.rename("stock.csv", "stock-1.csv")
+	f.add("stock.csv", "b\n")
+	must(t, os.Chtimes(filepath.Join(f.dir, "stock.csv"), time.Time{}, time.Unix(1e9, 0)))
+	f.expect(map[string]int64{"stock.csv": 2})
+
+	f.replace("stock.csv", "c\n")
+	f.expect(map[string]int64{"stock.csv": 3})
+}

@@ -185,7 +185,11 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 		if f, err := view.openUnlessRedundant(ctx, &file); err != nil {
 			return err
 		} else if f != nil {
-			_, hasRead, err := l.findRival(ctx, f, &file)
+			hasRead, err := l.hasFinished(ctx, f, &file)
+			if !hasRead && err == nil {
+				_, hasRead, err = l.findRival(ctx, f, &file)
+			}
+
 			if f.Close(); err != nil {
 				return err
 			} else if !hasRead {

@@ -131,3 +131,18 @@ func TestAnOldClaimOfAnEmptyFileLeavesItsInodeToAnotherPartition(t *testing.T) {
 		t.Errorf("it has read %q", p.pending)
 	}
 }
+
+func TestALogThatLeavesAPlainCopyAloneDoesNotContinueInACompressedOne(t *testing.T) {
+	t.Parallel()
+	f := newExportFolder(t, "*.csv*")
+	f.add("stock.csv", snapshot(10, 99))
+	f.expect(map[string]int64{"stock.csv": 10})
+	f.forgetSum("stock.csv")
+
+	f.add("stock.1.csv.gz", string(compress([]byte(snapshot(9, 99)))))
+	f.add("stock.1.csv", snapshot(12, 99))
+	f.remove("stock.csv")
+	if p := f.readOn("stock.csv"); len(p.pending) > 0 {
+		t.Errorf("it has read %d lines", len(p.pending))
+	}
+}

@@ -120,6 +120,10 @@ func (v *logView) findFile(ctx context.Context, files []logFile, at logPosition)
 				return file, err
 			}
 		}
+
+		if v.leftCopy != nil {
+			break
+		}
 	}
 
 	return nil, nil
