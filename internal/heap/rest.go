@@ -32,13 +32,14 @@ func (r *rest) watch() {
 
 func (r *rest) look() {
 	allocated, held := readHeld()
-	isBusy := allocated-r.allocated >= restBytes
+	perPeriod := allocated - r.allocated
 	r.allocated, r.least = allocated, min(cmp.Or(r.least, held), held)
 
+	// A collection costs as much as it scans. It comes before the garbage of the next period would exceed that.
 	switch {
-	case isBusy:
+	case perPeriod >= restBytes:
 		r.owed = afterBurst
-	case held-r.least >= max(minReturned, readUsage().scanned/2): // a collection costs as much as it scans
+	case held-r.least+perPeriod >= max(minReturned, readUsage().scanned/2):
 		debug.FreeOSMemory()
 		if r.owed = max(r.owed-1, 0); r.owed == 0 {
 			_, r.least = readHeld()

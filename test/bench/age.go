@@ -142,7 +142,7 @@ func (n *agedNode) measureIdle(ctx context.Context, files int) error {
 		return err
 	}
 
-	if err := n.measureRest(ctx, 120); err != nil {
+	if err := n.measureRest(ctx, 130); err != nil {
 		return err
 	}
 
