@@ -23,7 +23,7 @@ const (
 	// LiveCopy is a file with a rotated name whose whole text begins the log, after that seemed to be copied and emptied. It
 	// waits for the next truncation, and the log loads its rows.
 	LiveCopy Rule = "a copy of a log that was overwritten before"
-	// Stray is a file for which the reader reports a gap, and which a release loads only because it takes it for a file of another name.
+	// Stray is a file for which the reader reports a gap, and which a release loads only because it takes one name for another, or has done so before an upgrade.
 	Stray Rule = "a gap where a release loads the rows under another name"
 	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
 	NoChecksum Rule = "a rotated name with the first 4 KiB, after an older release"
@@ -36,9 +36,10 @@ type Judge struct {
 	IsOldRelease bool
 
 	folder    *Folder
-	arrived   map[string]int // by payload
-	strays    map[string]int // of these, those under a name whose files didn't have them
-	strayGaps map[*file]bool // where Missing has applied Stray
+	arrived   map[string]int  // by payload
+	strays    map[string]int  // of these, those under a name whose files didn't have them
+	misled    map[string]bool // the families in which a release has left a position in a wrong file
+	strayGaps map[*file]bool  // where Missing has applied Stray
 	accounts  map[string]*account
 	admitted  map[*file]admission
 	hasGap    map[*file]bool
@@ -66,7 +67,8 @@ func (a admission) covers(file *file, r row) bool { return file.ends[r.payload]-
 
 // NewJudge returns the judge of one more reader. Call it before the first step.
 func (f *Folder) NewJudge() *Judge {
-	j := &Judge{folder: f, arrived: map[string]int{}, strays: map[string]int{}, strayGaps: map[*file]bool{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
+	j := &Judge{folder: f, arrived: map[string]int{}, strays: map[string]int{}, misled: map[string]bool{},
+		strayGaps: map[*file]bool{}, accounts: map[string]*account{}, admitted: map[*file]admission{},
 		hasGap: map[*file]bool{}, continued: map[string]bool{}}
 	for _, name := range f.names {
 		j.accounts[name.name] = &account{fileName: name, arrived: map[string]int{}, ends: map[*file]int{}}
@@ -91,6 +93,7 @@ func (j *Judge) Load(name, payload string) {
 	j.arrived[payload]++
 	if !slices.ContainsFunc(j.folder.files, func(f *file) bool { return f.name == name && f.ends[payload] > 0 }) {
 		j.strays[payload]++
+		j.misled[account.family] = j.misled[account.family] || j.IsOldRelease
 	}
 
 	account.arrived[payload]++
@@ -134,7 +137,7 @@ func (j *Judge) report(kind, name, text string) {
 	}
 
 	// If a file has the text of another partition's, it may be unclear where its own rows begin.
-	isContested := func(f *file) bool { return f.fileName == reporter.fileName && j.admitted[f].rule == SameText }
+	isContested := func(f *file) bool { return f.fileName == reporter.fileName && j.admitted[f].end > 0 }
 	if kind == "gap" && slices.ContainsFunc(j.folder.files, isContested) {
 		return
 	}
@@ -340,7 +343,8 @@ func (j *Judge) findSilentRepeat(account *account) (payload string, isFound bool
 func (j *Judge) Missing(other *Judge) []string {
 	return j.findRow("loaded only by the other", j.debts(), func(payload string, d debt) bool {
 		missing := min(other.arrived[payload], d.due) - d.admitted - d.demanded - j.arrived[payload]
-		if missing > min(other.strays[payload], d.gaps-d.demanded) {
+		isMisled := slices.ContainsFunc(d.files, func(f *file) bool { return j.misled[f.family] })
+		if missing > d.gaps-d.demanded || missing > other.strays[payload] && !isMisled {
 			return true
 		}
 

@@ -173,7 +173,8 @@ func (l *RotatedLog) judgeFile(ctx context.Context, f *os.File, file *logFile) (
 	// A file that was created after the log's last change has never been the log. Compression hides how old one is.
 	changed := changeTime(log)
 	isNewer := changed > 0 && birthTime(f) > changed
-	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || !isNewer && changeTime(file.path) != file.modified()) {
+	mayBeRenamed := l.isNew || changeTime(file.path) != file.modified() // a late line hides that
+	if _, index := file.name.splitIndex(); index >= 0 && (!file.name.isPlain || !isNewer && mayBeRenamed) {
 		result.wasShifted = true
 	}
 
@@ -303,6 +304,8 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 		if isRedundant, err := view.isRedundant(ctx, f, file); isRedundant || err != nil {
 			return wait, err
 		}
+	case view.files[view.own].match != otherText:
+		return guess, nil // several files may have the text, and the log may have chosen this one
 	}
 
 	return verdict{}, nil
