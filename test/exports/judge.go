@@ -198,6 +198,8 @@ func (j *Judge) applyRulesTo(account *account) {
 				if k > i && next.inode == old.inode && bytes.HasPrefix(next.stored, old.stored[:min(head, len(old.stored))]) {
 					j.admit(next, SameHead, end)
 				}
+			case k > i && next.name == account.name && next.inode == old.inode && bytes.HasPrefix(next.text, old.text[:end]):
+				j.admit(next, SameHead, end) // the position was in a file of another name
 			case !next.isNumbered || next.isGone:
 			case len(bytes.Trim(old.text[:end], "\x00\n")) > 0 && bytes.HasPrefix(next.text, old.text[:end]):
 				j.admit(next, SameText, end)

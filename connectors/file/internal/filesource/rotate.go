@@ -279,7 +279,7 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 func tornGap(path string) error {
 	return &connectors.Error{
 		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: another file follows %s, but its compressed data is cut off", connectors.ErrGap, path),
+		Err:   fmt.Errorf("%w: %s is cut off, and another file follows it", connectors.ErrGap, path),
 		Hint:  "put the whole file back, or reset the position to accept the loss of its end",
 	}
 }
