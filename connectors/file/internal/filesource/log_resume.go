@@ -174,7 +174,11 @@ func (l *RotatedLog) findOwn(ctx context.Context, view *logView) (*logFile, erro
 					return false, nil
 				}
 
-				_, isTaken, err := l.findRival(ctx, f, &file)
+				isTaken, err := l.isReadByLog(ctx, f, &file)
+				if !isTaken && err == nil {
+					_, isTaken, err = l.findRival(ctx, f, &file)
+				}
+
 				return !isTaken, err
 			})
 			if isFound || err != nil {

@@ -64,6 +64,14 @@ func (l *RotatedLog) isReadByOther(ctx context.Context, f *os.File, file *logFil
 	return hasRead, err
 }
 
+// isReadByLog reports whether the log that the name of f suggests has had a position in that very file.
+func (l *RotatedLog) isReadByLog(ctx context.Context, f *os.File, file *logFile) (bool, error) {
+	at, err := l.positionOf(ctx, filepath.Join(filepath.Dir(file.path), file.name.log()))
+	isFile := func(trace fileTrace) bool { return trace.ID.HeadLen > 0 && l.source.isOriginal(f, trace) }
+
+	return slices.ContainsFunc(append(at.Log.Finished, at.trace()), isFile), err
+}
+
 // hasFinished reports whether the log has left f before. Late lines make such a file look like a later one. Its own
 // partition reads them, or else the log.
 func (l *RotatedLog) hasFinished(ctx context.Context, f *os.File, file *logFile) (bool, error) {
