@@ -129,6 +129,11 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
+	// To a log, the file of its position has gone after a rotation.
+	if j.continued[reporter.family] && !reporter.isNumbered && strings.Contains(text, "was written to after the position") {
+		return
+	}
+
 	// A numbered file that has gone may have been shifted to this name.
 	for _, other := range j.accounts {
 		if other.hasCause && other.isNumbered && other.family == reporter.family && strings.Contains(text, "was renamed by a rotation") {
