@@ -19,7 +19,7 @@ func TestLogHistories(t *testing.T) {
 	count, err := strconv.Atoi(os.Getenv("MQB_LOG_HISTORIES"))
 	deadline := time.Now().Add(time.Hour)
 	seeds := []int{2372, 3111, 3429, 4215, 4577, 4872, 101266,
-		51457, 60015, 60571, 61283, 62205, 62366, 63864, 63972, 201410, 400196, 400438, 400979, 276196136, 276196160, 171015254, 171015701, 700900331, 701002209, 701003727, 701006338, 695138114} // rare races at the start of a route
+		51457, 60015, 60571, 61283, 62205, 62366, 63864, 63972, 201410, 400196, 400438, 400979, 276196136, 276196160, 171015254, 171015701, 700900331, 701002209, 701003727, 701006338, 695138114, 249714200} // rare races at the start of a route
 	if err != nil {
 		seeds, count, deadline = nil, 2*len(schemes), time.Now().Add(5*time.Second)
 	}

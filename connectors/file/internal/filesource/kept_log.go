@@ -166,8 +166,9 @@ func (l *RotatedLog) openNextKept(ctx context.Context, view *logView) (bool, err
 		}
 	}
 
-	// If a whole folder is away, it may have rotated files that come first.
-	if view.live == nil && (!next.isDeleted || next.isFolderAway()) {
+	// If a whole folder is away, it may have rotated files that come first. A missing one may lie on an empty mount.
+	mayHideFiles := next.isFolderAway() || len(l.at.Log.Finished) > 0 && folderOf(l.path) == [2]uint64{}
+	if view.live == nil && (!next.isDeleted || mayHideFiles) {
 		return false, l.unreadGap()
 	}
 
