@@ -128,7 +128,7 @@ func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *rou
 	return connectors.Claim{
 		Route: a.route.Name, RouteUID: a.route.UID, Series: a.route.Series, Generation: a.route.Generation,
 		Leg: leg, Node: cfg.Name, Partition: partition, Epoch: a.owned.Epoch, Run: a.runID, Key: a.recordKey(leg),
-		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.Share(),
+		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.For(cause.RouteHolder(a.route.Name)).Share(),
 		Times: connectors.TimeRange{Since: a.route.SinceOf(a.want.Partition.ID)},
 		Gate:  a.permit.Gate, FencedGate: a.permit.FencedGate, Unfenced: &a.permit.Unfenced,
 		MayResume: a.mayResume, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.claimLog(spec),

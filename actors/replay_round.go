@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/message"
@@ -325,7 +326,7 @@ func (r *round) findPlanned(ctx context.Context) (found int64, err error) {
 
 // run moves the letters after the position through the rest of the route.
 func (r *round) run(ctx context.Context, rest *runtime) error {
-	budget := r.cfg.Env.Budget.Share()
+	budget := r.cfg.Env.Budget.For("a replay of " + cause.RouteHolder(r.rt.spec.Name)).Share()
 	defer budget.Close()
 
 	r.claim.Budget = budget

@@ -59,6 +59,6 @@ func openStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 		return nil, connectors.Permanent(fmt.Errorf("checkpoint_store of route %s: %w", spec.Name, err), "")
 	}
 
-	ctx = pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope)})
+	ctx = pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope), Route: spec.Name})
 	return registry.OpenStore(access.NewContext(ctx, spec.Access), spec.CheckpointStore)
 }

@@ -212,6 +212,10 @@ func (v *partitionView) status() lease.PartitionStatus {
 		}
 	}
 
+	if status.Error == "" && v.state == lease.StateRunning {
+		v.explainByShortage(&status)
+	}
+
 	if status.Cause.Kind == "" && status.Error == "" && v.state == lease.StateRunning {
 		if v.isPartial.Load() {
 			status.Cause = cause.Cause{Kind: CausePartial, Side: cause.Input}

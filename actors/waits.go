@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/lease"
 )
 
 // The server is asked at lockInterval. The question may have to wait for a connection that a locked call holds.
@@ -83,6 +84,16 @@ func (v *partitionView) explainByQuota(known cause.Cause) cause.Cause {
 	}
 
 	return known
+}
+
+// explainByShortage shows a long wait for memory or a connection, unless there is another cause. But a call that is
+// late because another route has the connections is not the fault of the server.
+func (v *partitionView) explainByShortage(status *lease.PartitionStatus) {
+	why, since := v.stats.Shortage()
+	isUnexplained := status.Cause.Kind == "" || status.Cause.Kind == cause.Waiting && why.Kind == cause.NoConnection && !why.IsOwnShortage(v.key.route)
+	if why.Kind != "" && isUnexplained {
+		status.Cause, status.WaitingSince = why, since
+	}
 }
 
 // lateCall describes the call that has been without an answer since a time, which is zero if there is none.

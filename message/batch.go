@@ -78,6 +78,8 @@ type Batch struct {
 
 	lease Lease
 	pool  Pool // zero if it has none
+	// hasRoom means that AwaitRoom has let the batch pass.
+	hasRoom bool
 }
 
 // Len returns the number of messages.
@@ -333,18 +335,6 @@ func (b *Batch) Limited(position Position) Position {
 
 // Bytes returns the used size of the arena, and of the old values of rows.
 func (b *Batch) Bytes() int { return len(b.Arena) + len(b.rows.notes) }
-
-// ChargeGrowth takes what a middleware has added to the batch from its budget, as far as that is free, so
-// that readers slow down. It never waits, since later batches of the same run may hold the rest.
-func (b *Batch) ChargeGrowth() {
-	missing := int64(b.Bytes()) - b.lease.size
-	for step := missing; b.lease.budget != nil && min(step, missing) > 0; step /= 2 {
-		if more, ok := b.lease.budget.TryAcquire(min(step, missing)); ok {
-			b.lease.Join(more)
-			missing -= more.size
-		}
-	}
-}
 
 // Release returns the batch's memory. The batch must not be used afterwards.
 func (b *Batch) Release() {

@@ -6,15 +6,19 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
+	"github.com/mqbridge/mqb/internal/memory"
 )
 
 // Budget bounds the memory of all batches in this process (invariant 8). Readers
 // acquire memory before they read, and Batch.Release returns it, so a slow sink slows
 // down its readers. Spare buffers take the room that is left. Safe for concurrent use.
+//
+// A route that holds nothing is served even if others have filled the budget. So a reader must hold no memory
+// besides its delivered batches while it waits for more.
 type Budget struct {
 	size   int64
-	sem    *semaphore.Weighted
+	ledger *memory.Ledger
+	holder string
 	spares *spares
 
 	waitsBegun, waitsEnded atomic.Int64
@@ -24,6 +28,7 @@ type Budget struct {
 	mu      sync.Mutex
 	held    int64
 	closed  bool
+	parts   []*Budget // from For
 }
 
 // DefaultBudget is the default of --memory. 128 MiB keep two cores busy with batches of
@@ -32,14 +37,28 @@ const DefaultBudget = 128 << 20
 
 // NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget {
-	return &Budget{size: size, sem: semaphore.NewWeighted(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}, dropped: droppedSpares{}}}
+	return &Budget{size: size, ledger: memory.NewLedger(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}}}
+}
+
+// For returns the budget as one of its holders sees it. Holders share it fairly, and statuses show their names,
+// such as "route orders". The budget of a claim has its route as the holder. For a share, the result is a share
+// that ends with it.
+func (g *Budget) For(holder string) *Budget {
+	part := &Budget{size: g.size, ledger: g.ledger, holder: holder, spares: g.spares, isShare: g.isShare}
+	if g.isShare {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.parts, part.closed = append(g.parts, part), g.closed
+	}
+
+	return part
 }
 
 // Share returns a share of the budget for one run. Close returns all memory that the
 // run still holds. Otherwise a panic, after which nobody releases the run's batches,
 // would reduce the budget forever.
 func (g *Budget) Share() *Budget {
-	return &Budget{size: g.size, sem: g.sem, spares: g.spares, isShare: true}
+	return &Budget{size: g.size, ledger: g.ledger, holder: g.holder, spares: g.spares, isShare: true}
 }
 
 // Close ends a share. The run's batches must not be used any more. For the budget
@@ -51,19 +70,23 @@ func (g *Budget) Close() {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.closed = true
+	for _, part := range g.parts {
+		part.Close()
+	}
+
+	g.closed, g.parts = true, nil
 	g.spares.acquired.Add(-g.held)
-	g.sem.Release(g.held)
+	g.ledger.Release(g.holder, g.held)
 	g.held = 0
 }
 
-// newLease returns the lease of n bytes that the semaphore has granted. ok is false after Close.
+// newLease returns the lease of n bytes that the ledger has granted. ok is false after Close.
 func (g *Budget) newLease(n int64) (l Lease, ok bool) {
 	if g.isShare {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.closed {
-			g.sem.Release(n)
+			g.ledger.Release(g.holder, n)
 			return Lease{}, false
 		}
 
@@ -86,7 +109,7 @@ func (g *Budget) releaseBytes(n int64) {
 	}
 
 	g.spares.acquired.Add(-n)
-	g.sem.Release(n)
+	g.ledger.Release(g.holder, n)
 }
 
 // Size returns the size of the budget in bytes.
@@ -102,10 +125,10 @@ func (g *Budget) Acquire(ctx context.Context, n int64) (Lease, error) {
 	}
 
 	// Acquire calls ctx.Done, which may start a timer.
-	if !g.sem.TryAcquire(n) {
+	if !g.ledger.TryAcquire(g.holder, n) {
 		g.waitsBegun.Add(1)
 		defer g.waitsEnded.Add(1)
-		if err := g.sem.Acquire(ctx, n); err != nil {
+		if err := g.ledger.Acquire(ctx, g.holder, n); err != nil {
 			return Lease{}, err
 		}
 	}
@@ -123,7 +146,7 @@ func (g *Budget) Waits() (begun, ended int64) { return g.waitsBegun.Load(), g.wa
 
 // TryAcquire is Acquire without waiting. ok is false if there is not enough memory now.
 func (g *Budget) TryAcquire(n int64) (l Lease, ok bool) {
-	if n = min(n, g.size); !g.sem.TryAcquire(n) {
+	if n = min(n, g.size); !g.ledger.TryAcquire(g.holder, n) {
 		return Lease{}, false
 	}
 
@@ -133,12 +156,10 @@ func (g *Budget) TryAcquire(n int64) (l Lease, ok bool) {
 // TryReadAhead is TryAcquire for memory that is not needed yet. It succeeds only if a
 // quarter of the budget stays free.
 func (g *Budget) TryReadAhead(n int64) (l Lease, ok bool) {
-	spare := g.size / 4
-	if !g.sem.TryAcquire(n + spare) {
+	if !g.ledger.TryReadAhead(g.holder, n) {
 		return Lease{}, false
 	}
 
-	g.sem.Release(spare)
 	return g.newLease(n)
 }
 

@@ -10,7 +10,7 @@ type Pool struct {
 }
 
 // NewPool returns a pool whose batches take size bytes of the budget each. An arena can
-// exceed this by one record at most.
+// exceed this by one record at most, which the pipeline charges after the read.
 func NewPool(budget *Budget, size int) *Pool { return &Pool{budget: budget, size: size} }
 
 // SetReadAhead does nothing.
@@ -50,12 +50,15 @@ func (g *Budget) NewBatch(size int, lease Lease) *Batch {
 func (p *Pool) newBatch(lease Lease) *Batch {
 	batch, ok := takeSpare[*Batch](p.budget.spares, p.size)
 	if !ok {
-		batch = &Batch{Arena: newSlice[byte](p.budget.spares, p.size)}
+		batch = &Batch{Arena: make([]byte, 0, p.size)}
 	}
 
 	batch.lease, batch.pool = lease, *p
 	return batch
 }
+
+// maxArenaFactor is how much larger than its pool's size an arena may be, and still be reused.
+const maxArenaFactor = 4
 
 // recycle makes a batch of a pool a spare.
 func (b *Batch) recycle() {
@@ -64,7 +67,7 @@ func (b *Batch) recycle() {
 
 	// Don't keep an arena that a huge record has enlarged, or a small one from a middleware
 	// (Exchange): a reader would have no room in it.
-	if size := cap(b.Arena); size < p.size || size > 4*p.size {
+	if size := cap(b.Arena); size < p.size || size > maxArenaFactor*p.size {
 		return
 	}
 

@@ -202,6 +202,7 @@ func (r *refuser) split(ctx context.Context, branch *Branch, batch *message.Batc
 		part.From, part.End, part.Positions, part.Limit = batch.From, batch.End, batch.Positions, batch.Limit
 		share(part, batch, choices, i)
 		part.Read = part.Len()
+		part.ChargeCopy(batch)
 		out.batches = append(out.batches, part)
 	}
 

@@ -166,6 +166,8 @@ func (o *orderedBatch) sendThrough(ctx context.Context, through turn, copies *me
 		part.AppendFrom(o.batch, o.sent)
 	}
 
+	part.ChargeCopy(o.batch)
+
 	// The letters of earlier records must not wait for a later commit.
 	var letters []deadLetter
 	o.letters = slices.DeleteFunc(o.letters, func(letter deadLetter) bool {

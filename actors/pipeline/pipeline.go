@@ -115,7 +115,7 @@ type run struct {
 // cause of ctx if that was cancelled and no write was fenced, and a *PanicError whenever a
 // loop panicked. When it returns, everything is closed and every record read is counted.
 func Run(ctx context.Context, cfg Config) (err error) {
-	ctx, cancel := context.WithCancelCause(cfg.withThrottle(ctx))
+	ctx, cancel := context.WithCancelCause(cause.WithShortages(cfg.withThrottle(ctx), &cfg.Stats.shortages))
 	defer cancel(nil)
 
 	isFinished := false
@@ -373,6 +373,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 
 		switch {
 		case err == nil:
+			batch.ChargeGrowth()
 			r.warnEncoded(batch)
 			r.Stats.Read.Add(int64(batch.Read))
 			r.InputCount.addRead(batch)

@@ -77,6 +77,7 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 		middleware, count := chain[i], r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
 		err := middleware.Process(ctx, it.batch)
+		it.batch.ChargeGrowth()
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
 			stop = r.atEntry(r.entries.at(i)).haltBatch(it, halt)

@@ -61,7 +61,10 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 
 		var after error
 		if it.batch != nil {
-			after = r.out.runMiddlewares(working, chain, &it, pass)
+			if after = it.batch.AwaitRoom(working); after == nil {
+				after = r.out.runMiddlewares(working, chain, &it, pass)
+			}
+
 			if after != nil && working.Err() != nil {
 				r.Stats.returnBatch(it.batch)
 				for it := range in { // the reader also stops, and closes the channel

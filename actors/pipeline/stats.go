@@ -43,6 +43,7 @@ type Stats struct {
 	writes, settlements failureStreak
 	hasSeenEncoded      atomic.Bool // see warnEncoded
 	watches             watches
+	shortages           cause.Shortages
 	runClock            runClock
 	throttle            throttle.Gauge
 	// route is set for the counts of a branch, which nobody reads. It notices the late requests of the branch.

@@ -42,6 +42,9 @@ func (s *Stats) LateCall() (cause.Side, time.Time) {
 	return "", time.Time{}
 }
 
+// Shortage explains a long wait for memory or for a connection, or returns a zero Cause.
+func (s *Stats) Shortage() (why cause.Cause, since time.Time) { return s.shortages.Longest() }
+
 // TimeWriting returns how long the output has had a call to answer, over all runs.
 func (s *Stats) TimeWriting() time.Duration {
 	return s.watches.output.Busy() + s.watches.publish.Busy()

@@ -32,7 +32,7 @@ func (s *Server) checkRoutes(ctx context.Context) []Check {
 	leases := snap.Leases(about)
 	snap.markBlocked(leases.Leases, about)
 	return slices.Concat(routeChecks(leases, slices.Sorted(maps.Keys(snap.Routes)), time.Now()), slotChecks(leases, about), s.checkSyncs(ctx, about),
-		s.checkKeptDefaults(snap.Routes), s.checkRetired(ctx, snap.Routes), snap.scaleChecks(), snap.fieldChecks(), snap.throttleChecks())
+		s.checkKeptDefaults(snap.Routes), s.checkRetired(ctx, snap.Routes), snap.scaleChecks(), snap.fieldChecks(), snap.throttleChecks(), snap.shortageChecks())
 }
 
 // slotBound is the size of a source's unread log at which the doctor warns.

@@ -42,7 +42,7 @@ func (f *finding) rank() int {
 	switch {
 	case f.Kind == kindStale: // all else that its node has said is out of date
 		return 3
-	case f.isRemark(): // it explains no failure
+	case f.isRemark(), f.Kind == cause.NoMemory: // it explains no failure
 		return 0
 	case f.Kind.IsVague():
 		return 1
@@ -69,7 +69,7 @@ func (s *Snapshot) newTroubleFinder() *troubleFinder {
 	for _, node := range slices.Sorted(maps.Keys(s.Statuses)) {
 		status := s.Statuses[node]
 		for i := range status.Partitions {
-			if p := &status.Partitions[i]; p.Cause.Kind != "" && p.Cause != throttle.ByLimiter {
+			if p := &status.Partitions[i]; p.Cause.Kind != "" && p.Cause != throttle.ByLimiter && !p.Cause.IsOwnShortage(p.Route) {
 				f.causes[nodePartition{node, partitionKey{p.Route, p.Partition}}] = p
 			}
 		}

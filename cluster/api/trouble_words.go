@@ -62,6 +62,15 @@ var wordsByKind = map[cause.Kind]causeWords{
 	cause.ReadOnly:   {cause: "{who} is read-only.", next: "Make it writable, or point the route at the primary " + reapply + ".", then: retries},
 	cause.Overloaded: {cause: "{who} is overloaded.", next: "Lower the load on it, or raise its limits.", then: continues},
 	cause.Throttled:  {cause: "{who} throttles the route, which has reached a quota.", next: "The route continues more slowly. To go faster, raise the quota."},
+	cause.NoMemory: {
+		cause: "The route waits for memory, and {holder} holds most of it.",
+		next:  "If that route is stuck, fix it or pause it. Otherwise raise --memory on the node.",
+	},
+	cause.NoConnection: {
+		withObject: "The route waits for a connection to {the object}, and {holder} has most of them.",
+		cause:      "The route waits for a connection to its database.",
+		next:       "If that route is stuck, fix it or pause it. Otherwise raise max_connections.",
+	},
 	cause.Unacknowledged: {
 		cause: "{who} doesn't take the acknowledgements of written records.",
 		next:  "Fix what the error names, or the input keeps these records and may deliver them again.",

@@ -407,7 +407,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 	}
 
 	problems, troubles, fields := s.routeErrors(), s.newTroubleFinder(), s.fieldWarnings()
-	throttled := s.throttledRoutes()
+	throttled, shortages := s.throttledRoutes(), s.shortages()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
@@ -465,6 +465,8 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 
 		if v.Trouble = troubles.trouble(name, a, byRoute[name]); v.Trouble == nil && throttled[name] == throttle.ByLimiter {
 			v.Note = limiterNote
+		} else if wait := shortages[name]; v.Trouble == nil && v.Note == "" && wait.IsOwnShortage(name) {
+			v.Note = wait.describeOwn()
 		}
 
 		out.Routes = append(out.Routes, v)

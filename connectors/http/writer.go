@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/memory"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -44,7 +45,8 @@ type writer struct {
 }
 
 func newWriter(s *sink, claim connectors.Claim) *writer {
-	w := &writer{sink: s, claim: claim, rule: s.rule.ForRun(claim), answers: listen.BodyReader{Budget: claim.Budget, Limit: int64(claim.Spec.MaxRecordBytes)}}
+	w := &writer{sink: s, claim: claim, rule: s.rule.ForRun(claim)}
+	w.answers = listen.BodyReader{Budget: claim.Budget.For(memory.BodiesOf(claim.Route)), Limit: int64(claim.Spec.MaxRecordBytes)}
 	w.life, w.identity, w.targetPath = wait.NewLifetime(), claim.Identity(), s.target.EscapedPath()
 	// Two requests for one record may go to different URLs of a service, which must not mistake the second
 	// one for a repeat. A queue may deliver a message to another partition.

@@ -102,14 +102,14 @@ func (r *reader) sendAsk(lease message.Lease) {
 
 // fetchAhead asks for the next records while the pipeline takes the current ones, if memory is plentiful.
 func (r *reader) fetchAhead() {
-	if r.failed != nil || r.isDrained() {
-		return
-	}
-
-	if !r.isBehind() {
+	switch budget := r.claim.Budget; {
+	case r.failed != nil || r.isDrained():
+	case !r.isBehind():
 		r.sendAsk(message.Lease{})
-	} else if lease, ok := r.claim.Budget.TryReadAhead(fetchShare(r.claim.Budget, r.fetch.cost)); ok {
-		r.sendAsk(lease)
+	case budget.Size() >= smallBudget: // otherwise the next batch would wait while the reader holds memory
+		if lease, ok := budget.TryReadAhead(fetchShare(budget, r.fetch.cost)); ok {
+			r.sendAsk(lease)
+		}
 	}
 }
 

@@ -148,10 +148,9 @@ func (r *reader) newBatch(ctx context.Context) (*message.Batch, error) {
 		size += n
 	}
 
+	// If the fetch has paid too little, the pipeline charges the rest. Waiting here would keep the fetch's memory.
 	lease := r.fetched.lease.Split(size)
-	if lease.Bytes() < size { // the fetch cost more than it may acquire
-		lease.Release()
-
+	if r.claim.Budget.Size() < smallBudget {
 		var err error
 		if lease, err = r.claim.Budget.Acquire(ctx, batchBytes); err != nil {
 			return nil, err

@@ -137,14 +137,13 @@ func (r *reader) decode(got *answer) (result kgo.FetchPartition, next int64) {
 	}, &got.FetchResponseTopicPartition, &r.fetched, r.fetched.countBatch)
 }
 
-// fetchShare returns what a fetch acquires of its cost. It never waits for most of the budget, of which other routes
-// may always hold a part.
+// fetchShare returns what a fetch acquires of its cost.
 func fetchShare(budget *message.Budget, cost int64) int64 {
 	if budget.Size() < smallBudget {
 		return min(cost, budget.Size()/4, batchBytes)
 	}
 
-	return min(cost, budget.Size()/2)
+	return min(cost, budget.Size())
 }
 
 // payCost gives the lease the size of the cost, without waiting.

@@ -46,12 +46,10 @@ func (b BodyReader) Read(dst []byte, in io.Reader, lease *message.Lease) ([]byte
 		if len(dst) == cap(dst) {
 			size := max(2*(len(dst)-start), 512)
 			for size > paid {
-				more, ok := b.Budget.TryReadAhead(int64(paid))
-				if !ok {
+				if !b.extend(lease, int64(paid)) {
 					return dst, ErrBusy
 				}
 
-				lease.Join(more)
 				paid *= 2
 			}
 
@@ -71,4 +69,23 @@ func (b BodyReader) Read(dst []byte, in io.Reader, lease *message.Lease) ([]byte
 			return dst, err
 		}
 	}
+}
+
+// extend adds n bytes to a lease. If other routes have filled the budget, only a holder who has nothing gets much
+// of it. So the second attempt returns the lease first. If that fails too, the caller drops the body.
+func (b BodyReader) extend(lease *message.Lease, n int64) bool {
+	if lease.Bytes()+n > b.Budget.Size() {
+		return false // any client may send a body, so none may exceed the budget
+	}
+
+	more, ok := b.Budget.TryAcquire(n)
+	if !ok {
+		n += lease.Bytes()
+		lease.Release()
+		more, ok = b.Budget.TryAcquire(n)
+	}
+
+	lease.Join(more)
+
+	return ok
 }

@@ -101,7 +101,9 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 
 	spec := *claim.Spec
 	spec.Input, spec.ExitOnEmpty = s.input.Endpoint, false
-	w.claim.Spec, w.claim.Budget, w.claim.Carryover = &spec, claim.Budget.Share(), nil
+	// The batches that ask for records must not have the memory that those need.
+	budget := claim.Budget.For("the reader output of route " + claim.Route)
+	w.claim.Spec, w.claim.Budget, w.claim.Carryover = &spec, budget.Share(), nil
 	w.life = wait.NewLifetime()
 	return w, nil
 }

@@ -41,6 +41,9 @@ const (
 	Unacknowledged Kind = "unacknowledged"
 	// Throttled means that records flow, but a server slows them down for a quota.
 	Throttled Kind = "throttled"
+	// NoMemory and NoConnection are long waits for what the routes of a node share.
+	NoMemory     Kind = "no_memory"
+	NoConnection Kind = "no_connection"
 )
 
 // Kinds for trouble of which little is known.
@@ -76,7 +79,7 @@ type Cause struct {
 	Leg string `json:"leg,omitempty"`
 	// Object is what is missing, locked or refused, such as "table orders", "user app" or just "queue".
 	Object string `json:"object,omitempty"`
-	// Holder is who has the lock, such as "session 4711 (user ops, psql)".
+	// Holder is who has the lock, such as "session 4711 (user ops, psql)", or most of what is short.
 	Holder string `json:"holder,omitempty"`
 	// Place and Field tell where a bad record is, and what is wrong in it.
 	Place string `json:"place,omitempty"`

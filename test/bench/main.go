@@ -137,7 +137,8 @@ func runBenchmarks(ctx context.Context) error {
 		failed = errors.Join(failed, w.measureScale(ctx))
 	}
 
-	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx), w.measurePartitions(ctx, installed), w.measureAge(ctx), w.measureNodes(ctx))
+	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx), w.measurePartitions(ctx, installed), w.measureAge(ctx), w.measureNodes(ctx),
+		w.measureNeighbors(ctx))
 }
 
 // measureMoves runs the failover benchmark with the selected coordinators.

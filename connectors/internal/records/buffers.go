@@ -1,6 +1,7 @@
 package records
 
 import (
+	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
 	"github.com/mqbridge/mqb/message"
 )
@@ -23,7 +24,7 @@ func (r *Reader) isPlainFile() bool {
 	return isPlain && !r.isObject
 }
 
-// dropBuffers frees the memory of an idle reader. It is outside of --memory, and would add up to
+// dropBuffers frees the memory of a reader that is idle or waits for memory. It is outside of --memory, and would add up to
 // gigabytes for a pattern with thousands of files.
 func (r *Reader) dropBuffers() {
 	if r.hasBuffers {
@@ -34,11 +35,29 @@ func (r *Reader) dropBuffers() {
 	}
 }
 
-func (l *lineRecords) dropBuffer() { l.envelopeBuffer = nil }
+func (l *lineRecords) dropBuffer() { l.envelopeBuffer = l.recycle(l.envelopeBuffer) }
 
 func (c *csvRecords) dropBuffer() {
 	c.seekTo(c.position.Offset)
-	c.buffer = nil
+	c.buffer = c.recycle(c.buffer)
+}
+
+// newBuffer returns a buffer of size bytes, which may have old contents.
+func (r *Reader) newBuffer(size int) []byte {
+	if size != disk.BlockBytes {
+		return make([]byte, size)
+	}
+
+	return message.Grow[byte](r.budget, nil, size)[:size]
+}
+
+// recycle leaves a buffer to other readers, so that one that often waits for memory makes no garbage. It returns nil.
+func (r *Reader) recycle(buffer []byte) []byte {
+	if len(buffer) == disk.BlockBytes {
+		message.Recycle(r.budget, buffer)
+	}
+
+	return nil
 }
 
 // usefulBuffer returns the size of a buffer for the rest of the file from offset, but at most limit.
@@ -51,20 +70,16 @@ func (r *Reader) usefulBuffer(offset int64, limit int) int {
 	return int(min(max(r.content.BytesLeft(offset)+1, minBuffer), int64(limit)))
 }
 
-// batchPool returns the pool for the next batch.
-func (r *Reader) batchPool() *message.Pool {
+// arenaSize returns the size of the next batch.
+func (r *Reader) arenaSize() int {
 	if r.lag.Load() > smallFile || !r.isPlainFile() {
-		return r.pool
+		return disk.BlockBytes
 	}
 
 	left := r.content.BytesLeft(r.position.Offset)
 	if left >= smallFile {
-		return r.pool
+		return disk.BlockBytes
 	}
 
-	if size := max(arenaPerByte*int(left), minBuffer); r.smallPool == nil || r.smallArena < size {
-		r.smallPool, r.smallArena = message.NewPool(r.budget, size), size
-	}
-
-	return r.smallPool
+	return max(arenaPerByte*int(left), minBuffer)
 }

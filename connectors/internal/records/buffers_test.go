@@ -28,7 +28,7 @@ func TestAnIdleFileHoldsNoBuffers(t *testing.T) {
 	}
 
 	expect(`{"id":"1"}`)
-	if len(records.buffer) != minBuffer || reader.smallPool == nil {
+	if len(records.buffer) != minBuffer || reader.arenaSize() != minBuffer {
 		t.Errorf("a file of 5 bytes has a buffer of %d, or a large batch", len(records.buffer))
 	}
 

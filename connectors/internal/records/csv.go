@@ -265,6 +265,10 @@ func (c *csvRecords) readMore(ctx context.Context) (bool, error) {
 	switch {
 	case c.end-c.start == size:
 		size *= 2
+		if err := c.checkRoom(size); err != nil {
+			return false, err
+		}
+
 		c.smallReads = 0
 	case c.isOversized():
 		// Keep a large buffer for a while, because the next record may need it too.
@@ -308,7 +312,7 @@ func (c *csvRecords) isOversized() bool {
 func (c *csvRecords) resizeBuffer(size int) {
 	to := c.buffer
 	if size != len(c.buffer) {
-		to, c.smallReads = make([]byte, size), 0
+		to, c.smallReads = c.newBuffer(size), 0
 	}
 
 	c.bufferOffset += int64(c.start)

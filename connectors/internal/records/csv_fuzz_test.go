@@ -81,7 +81,7 @@ func readTwice(t *testing.T, dir string, cfg fileconfig.Config, in []byte, block
 	defer os.Remove(path)
 	must(t, os.WriteFile(path, in, 0o644))
 	read := func(batch, block int, reopen bool) (out []record, at message.Position, last error) {
-		r := &rig{TB: t, path: path, cfg: cfg}
+		r := &rig{TB: t, path: path, cfg: cfg, budget: message.NewBudget(64 << 20)}
 		r.cfg.Path = path
 		r.spec = route.Spec{BatchSize: batch, MaxRecordBytes: 32, ExitOnEmpty: end}
 		var rd *Reader

@@ -37,7 +37,6 @@ func (r *Reader) applyFolders(b *message.Batch) {
 
 	b.DescribeAll(f.table)
 	f.spare = b.RewriteDescribed(f.spare, func(dst []byte, i int) []byte { return r.appendWithFolders(dst, b.Payload(i)) })
-	b.ChargeGrowth()
 }
 
 func (r *Reader) appendWithFolders(dst, payload []byte) []byte {

@@ -190,7 +190,7 @@ func (l *lineRecords) newBlock(b *message.Batch) lineBlock {
 	}
 
 	if l.envelopeBuffer == nil {
-		l.envelopeBuffer = make([]byte, disk.BlockBytes)
+		l.envelopeBuffer = l.newBuffer(disk.BlockBytes)
 	}
 
 	p.bytes = l.envelopeBuffer[:size]
@@ -256,7 +256,12 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 		default:
 			// The record is larger than the block: read more of it.
 			if n == len(block) {
-				block = append(make([]byte, 0, min(2*len(block), p.next+int(l.maxRecordBytes)+2)), block...)
+				size := min(2*len(block), p.next+int(l.maxRecordBytes)+2)
+				if err := l.checkRoom(size); err != nil {
+					return err
+				}
+
+				block = append(make([]byte, 0, size), block...)
 				block = block[:cap(block)]
 				if !l.envelope {
 					b.Arena = block

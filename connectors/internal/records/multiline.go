@@ -79,6 +79,10 @@ func (m *multilineRecords) isTooLarge(size int) bool {
 
 // readMore grows the buffer up to a size. isQuiet means that it ends with whole lines that have waited long enough.
 func (m *multilineRecords) readMore(ctx context.Context, size int) (eof, isQuiet bool, err error) {
+	if err := m.checkRoom(size); err != nil {
+		return false, false, err
+	}
+
 	have, patience, limited := len(m.buffer), m.input.Config.Multiline.Wait, ctx
 	if m.isPipe && bytes.HasSuffix(m.buffer, m.delimiter) { // its read blocks
 		var cancel context.CancelFunc

@@ -54,9 +54,8 @@ type Reader struct {
 	records recordReader
 	budget  *message.Budget
 	pool    *message.Pool
-	// smallPool replaces pool near the end of the file; nil until then.
-	smallPool  *message.Pool
-	smallArena int // the size of the batches of smallPool
+	// recordRoom is the largest buffer for one record that the current batch has memory for.
+	recordRoom int64
 
 	isPipe          bool  // the content arrives over time, and only once
 	isObject        bool  // the content is complete, and never changes
@@ -376,18 +375,9 @@ func (r *Reader) readBatch(ctx context.Context, final bool) (*message.Batch, err
 			return nil, err
 		}
 
-		if b, err = r.getBatch(ctx); err != nil {
-			return nil, err
-		}
-
 		from = r.position
-		ok, err := r.records.readHeader(ctx, final)
-		if err == nil {
-			err = r.checkStart(ctx)
-		}
-
-		if err == nil && ok {
-			err = r.records.fillBatch(ctx, b, final)
+		if b, err = r.decodeBatch(ctx, final); b == nil {
+			return nil, err
 		}
 
 		if b.Read > 0 {
@@ -402,20 +392,6 @@ func (r *Reader) readBatch(ctx context.Context, final bool) (*message.Batch, err
 
 		// The rest of the block was blank.
 	}
-}
-
-// getBatch gets an empty batch. Before it waits for memory, it stops reading ahead, which may hold
-// that memory.
-func (r *Reader) getBatch(ctx context.Context) (*message.Batch, error) {
-	if r.ahead.running != nil {
-		if b, ok := r.pool.TryGet(); ok {
-			return b, nil
-		}
-
-		r.stopReadAhead()
-	}
-
-	return r.batchPool().Get(ctx)
 }
 
 // completeBatch completes a batch that begins at from and ends at r.position.
@@ -448,6 +424,10 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	r.content.Release(r.position.Offset)
+	if r.position.Offset-from.Offset > firstRoom {
+		r.content.Shrink()
+	}
+
 	r.positionChecked = true // the delimiter before it has been released
 	r.updateEstimate(b, from.Offset)
 

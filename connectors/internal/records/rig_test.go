@@ -20,10 +20,11 @@ import (
 // rig opens readers of one file. The tests of connectors/file read through the whole input.
 type rig struct {
 	testing.TB
-	path string
-	cfg  fileconfig.Config
-	spec route.Spec
-	bad  []connectors.BadRecord
+	path   string
+	cfg    fileconfig.Config
+	spec   route.Spec
+	bad    []connectors.BadRecord
+	budget *message.Budget
 }
 
 func newRig(t testing.TB, cfg fileconfig.Config, text string) *rig {
@@ -31,7 +32,7 @@ func newRig(t testing.TB, cfg fileconfig.Config, text string) *rig {
 	cfg.Path = filepath.Join(t.TempDir(), "in.dat")
 	write(t, cfg.Path, text)
 
-	return &rig{TB: t, path: cfg.Path, cfg: cfg, spec: route.Spec{BatchSize: 1000}}
+	return &rig{TB: t, path: cfg.Path, cfg: cfg, spec: route.Spec{BatchSize: 1000}, budget: message.NewBudget(64 << 20)}
 }
 
 func (r *rig) mustOpen(at message.Position) *Reader {
@@ -45,7 +46,7 @@ func (r *rig) mustOpen(at message.Position) *Reader {
 	file, err := os.Open(r.path)
 	must(r, err)
 
-	claim := connectors.Claim{Spec: &r.spec, Budget: message.NewBudget(64 << 20), Reject: func(_ context.Context, bad connectors.BadRecord) error {
+	claim := connectors.Claim{Spec: &r.spec, Budget: r.budget, Reject: func(_ context.Context, bad connectors.BadRecord) error {
 		r.bad = append(r.bad, bad)
 		return nil
 	}}

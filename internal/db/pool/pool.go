@@ -14,11 +14,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
 )
 
 // DefaultMax is the bound of a server for which no client sets one.
@@ -59,6 +61,8 @@ type Driver struct {
 type Options struct {
 	// Servers are those of the node. With nil, the client shares nothing.
 	Servers *Servers
+	// Route is shown to other routes that wait for a connection. It may be "".
+	Route string
 	// Credentials is a result of the function Credentials.
 	Credentials any
 	// Max is how many connections the client uses at once. The highest Max of its open clients is the bound of a
@@ -192,7 +196,12 @@ func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 
 	s.waiters = append(s.waiters, w)
 	s.dispatch()
+	mustWait := w.lease == nil
 	s.mu.Unlock()
+
+	if mustWait {
+		defer cause.BeginShortage(ctx, c.explainWait)()
+	}
 
 	select {
 	case <-w.done:
@@ -213,6 +222,31 @@ func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 	}
 
 	return nil, ctx.Err()
+}
+
+// explainWait names the route that has most connections to the server.
+func (c *Client) explainWait() cause.Cause {
+	c.server.mu.Lock()
+	defer c.server.mu.Unlock()
+
+	busy, most := map[string]int{}, c.opt.Route
+	for other := range c.server.clients {
+		busy[other.opt.Route] += other.busy
+	}
+
+	// At its own limit, a client wouldn't get the connections that others have.
+	for _, route := range slices.Sorted(maps.Keys(busy)) {
+		if route != "" && busy[route] > busy[most] && (c.opt.Max == 0 || c.busy < c.opt.Max) {
+			most = route
+		}
+	}
+
+	why := cause.Cause{Kind: cause.NoConnection, Object: cause.Named("server", c.driver.Server)}
+	if most != "" {
+		why.Holder = cause.RouteHolder(most)
+	}
+
+	return why
 }
 
 // Reconnect keeps all clients from borrowing the connections to the server that are open now. Leases stay valid.

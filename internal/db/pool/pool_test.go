@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/pool"
 )
 
@@ -274,6 +275,36 @@ func TestATimeoutSaysThatNoConnectionWasFree(t *testing.T) {
 		defer cancel()
 		if _, err := client.Acquire(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no free connection to db, 1 in use") {
 			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestALongWaitNamesTheRouteThatHasMostConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &fakeServer{}
+		explain := func(client *pool.Client) cause.Cause {
+			var waits cause.Shortages
+			ctx, cancel := context.WithCancel(cause.WithShortages(t.Context(), &waits))
+			defer cancel()
+			go func() { _, _ = client.Acquire(ctx) }()
+
+			<-time.After(2 * cause.LateAfter)
+			why, _ := waits.Longest()
+
+			return why
+		}
+
+		modest := server.client(t, "app", pool.Options{Route: "modest", Max: 1})
+		ask(t, modest, 1)
+		ask(t, server.client(t, "app", pool.Options{Route: "locked", Max: 4}), 4)
+		if why := explain(modest); !why.IsOwnShortage("modest") {
+			t.Errorf("at its own limit: %+v", why)
+		}
+
+		ask(t, server.client(t, "app", pool.Options{Route: "last"}), 1)
+		want := cause.Cause{Kind: cause.NoConnection, Object: "server db", Holder: "route locked"}
+		if why := explain(server.client(t, "app", pool.Options{Route: "small"})); why != want {
+			t.Errorf("got %+v", why)
 		}
 	})
 }

@@ -46,6 +46,7 @@ type world struct {
 	catalog *catalog.Catalog
 	nodes   map[string]*node
 	ttl     time.Duration
+	budget  *message.Budget // of all nodes; may be nil
 
 	partitions int
 	records    atomic.Int64 // in each partition
@@ -152,7 +153,7 @@ func (w *world) start(names ...string) {
 		log := slog.New(slog.DiscardHandler)
 		var err error
 		n.Node, err = cluster.NewNode(cluster.Config{Name: name, Cluster: "mqb", Coordinator: n.link, Registry: w.registry(), Log: log,
-			Scope: &connectors.Scope{}, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
+			Scope: &connectors.Scope{}, Budget: w.budget, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
 			NewRunner: func(config actors.Config) (cluster.Runner, error) {
 				runner, err := actors.New(config)
 				n.actors.Store(runner)

@@ -43,6 +43,8 @@ func printTrouble(w io.Writer, r api.Route, now time.Time) {
 		summary = "some data waits"
 	case string(cause.Throttled):
 		summary = "a quota slows it down"
+	case string(cause.NoMemory), string(cause.NoConnection):
+		summary = "it waits for another route"
 	case actors.CauseDiffers:
 		summary = "the target differs from the source"
 	}

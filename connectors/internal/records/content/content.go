@@ -26,6 +26,8 @@ type Reader interface {
 	BytesLeft(offset int64) int64
 	// Release says that nobody needs the content before offset any more.
 	Release(offset int64)
+	// Shrink frees spare memory until the next ReadAt, because the reader may have to wait.
+	Shrink()
 	// EndError returns why nothing can be read after KnownSize, or nil if the content just ends
 	// there. final means that nothing more will be written.
 	EndError(final bool) error
@@ -102,6 +104,8 @@ func (c *PlainFile) BytesLeft(offset int64) int64 {
 }
 
 func (*PlainFile) Release(int64) {}
+
+func (*PlainFile) Shrink() {}
 
 func (*PlainFile) EndError(bool) error { return nil }
 

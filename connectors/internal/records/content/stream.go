@@ -63,6 +63,7 @@ type Stream struct {
 	err            error // why nothing follows the window; nil while it grows
 	requests       int   // how often readers asked for more at the end
 	answers        int   // how many of these requests were answered
+	mustShrink     bool
 	closed         bool
 	done           chan struct{} // closed when fillWindow returns
 }
@@ -118,14 +119,14 @@ func (s *Stream) awaitSpace() []byte {
 			continue
 		}
 
-		if s.lookahead == 0 {
-			s.lookahead = minLookahead
+		if s.lookahead = max(s.lookahead, minLookahead); s.lookahead < maxLookahead && !s.mustShrink {
 			if l, ok := s.budget.TryReadAhead(maxLookahead); ok {
 				s.lease, s.lookahead = l, maxLookahead
 			}
 		}
 
 		s.dropReleased()
+		s.shrinkIfAsked()
 		end := s.offset + int64(s.end-s.start)
 		if end < s.wanted || end < s.released || s.end-s.start < s.lookahead {
 			break
@@ -151,6 +152,26 @@ func (s *Stream) awaitSpace() []byte {
 	}
 
 	return s.buffer[s.end : s.end+chunkBytes]
+}
+
+// Shrink implements Reader. Only fillWindow may move the buffer, since it fills it without the lock.
+func (s *Stream) Shrink() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mustShrink = true
+	s.changed.Notify()
+}
+
+// shrinkIfAsked does the work of Shrink. The caller holds mu.
+func (s *Stream) shrinkIfAsked() {
+	if !s.mustShrink {
+		return
+	}
+
+	s.lease.Release()
+	if s.lookahead = min(s.lookahead, minLookahead); s.isOversized() {
+		s.resizeBuffer()
+	}
 }
 
 // resizeBuffer moves the window to a new buffer with spare space. The caller holds mu.
@@ -208,6 +229,8 @@ func (s *Stream) awaitRequest() bool {
 
 	for s.requests == s.answers && !s.closed {
 		s.awaitChange()
+		s.dropReleased()
+		s.shrinkIfAsked()
 	}
 
 	return !s.closed
@@ -244,6 +267,7 @@ func (s *Stream) ReadAt(ctx context.Context, p []byte, offset int64) (int, bool,
 		return 0, false, fmt.Errorf("byte %d of the content was already released", offset)
 	}
 
+	s.mustShrink = false
 	want := offset + int64(len(p))
 	if s.isPipe {
 		want = offset + 1

@@ -30,7 +30,7 @@ const ReplyTimeout = 5 * time.Second
 // Sharing returns how the endpoint uses the connections of its node.
 func (c *Endpoint) Sharing(site connectors.Site) pool.Options {
 	return pool.Options{
-		Servers: sqlconns.Of(site.Env.Scope), Credentials: pool.Credentials(c.TLS, site.Spec.Access),
+		Servers: sqlconns.Of(site.Env.Scope), Route: site.Spec.Name, Credentials: pool.Credentials(c.TLS, site.Spec.Access),
 		Max: int(c.MaxConnections), Min: int(c.MinConnections), MaxIdle: c.IdleTimeout, MaxLifetime: c.MaxLifetime,
 	}
 }

@@ -1,0 +1,52 @@
+package message
+
+import (
+	"cmp"
+	"context"
+	"slices"
+)
+
+// ChargeGrowth takes what a large record or a middleware has added to the batch from its budget, so that readers
+// slow down. It never waits, since later batches of the same run may hold the rest. The pipeline calls it after
+// each read and each middleware.
+func (b *Batch) ChargeGrowth() {
+	budget := cmp.Or(b.lease.budget, b.pool.budget)
+	missing := b.chargedBytes() - b.lease.size
+	if budget == nil || missing <= 0 {
+		return
+	}
+
+	budget.ledger.Charge(budget.holder, missing, b.hasRoom)
+	more, _ := budget.newLease(missing)
+	b.lease.Join(more)
+}
+
+// chargedBytes returns the memory of the batch. The spare room of its arena counts if that is too large to be reused.
+func (b *Batch) chargedBytes() int64 {
+	size := int64(b.Bytes()) + bytesOf(slices.Clip(b.msgs)) + bytesOf(slices.Clip(b.pairs))
+	if cap(b.Arena) > maxArenaFactor*b.pool.size {
+		size += int64(cap(b.Arena) - len(b.Arena))
+	}
+
+	return size
+}
+
+// ChargeCopy counts b, which has copies of the messages of original, as growth of that batch. Connectors don't need it.
+func (b *Batch) ChargeCopy(original *Batch) {
+	if budget := cmp.Or(original.lease.budget, original.pool.budget); budget != nil {
+		b.lease.Release()
+		b.lease.budget, b.hasRoom = budget, original.hasRoom
+		b.ChargeGrowth()
+	}
+}
+
+// AwaitRoom waits while the growth of earlier batches of the route has overspent the budget. The pipeline calls it
+// once for each batch, in their order, before anything may let it grow. Connectors must not call it.
+func (b *Batch) AwaitRoom(ctx context.Context) error {
+	budget := cmp.Or(b.lease.budget, b.pool.budget)
+	if b.hasRoom = true; budget == nil {
+		return nil
+	}
+
+	return budget.ledger.AwaitRoom(ctx, budget.holder)
+}
