@@ -17,6 +17,7 @@ type program struct {
 
 func (p *program) Helper()                  {}
 func (p *program) Context() context.Context { return p.ctx }
+func (p *program) Name() string             { return "bench" }
 func (p *program) Failed() bool             { return false }
 func (p *program) Cleanup(f func())         { p.cleanups = append(p.cleanups, f) }
 func (p *program) Log(args ...any)          { fmt.Fprintln(os.Stderr, args...) }

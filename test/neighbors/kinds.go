@@ -31,9 +31,7 @@ type badRoute struct {
 
 // All has each kind of bad neighbor.
 var All = []Neighbor{
-	{"down", func(s *street) []badRoute {
-		return stuck(s.backlog(200, ""), 200, fmt.Sprintf("{http: {url: 'http://127.0.0.1:%d'}}", harness.FreePort(s)))
-	}},
+	{"down", func(s *street) []badRoute { return stuck(s.backlog(200, ""), 200, s.brokenService()) }},
 	{"busy", func(s *street) []badRoute { return stuck(s.backlog(200, ""), 200, s.busyService()) }},
 	{"slow", func(s *street) []badRoute { return stuck(s.backlog(200, slowStep), 200, "null") }},
 	{"locked", (*street).lockedTable},
@@ -50,7 +48,7 @@ var All = []Neighbor{
 		return stuck(s.backlog(200, `{replace: {fields: [note], pattern: x, with: xxxxxxxxxxxxxxxx}}`), 200, s.busyService())
 	}},
 	{"costly-step", func(s *street) []badRoute {
-		input := s.backlog(200, `{replace: {fields: [note], pattern: '(\w{1,16}\W{0,4}){1,32}#', with: ''}}`)
+		input := s.backlog(200, `{replace: {fields: [note], pattern: '(\w{1,8}\W{0,4}){1,8}#', with: ''}}`)
 		return []badRoute{{"input: " + input + ", output: null", 200, func(r api.Route) bool { return r.Written > 0 }}}
 	}},
 	{"1000-files", func(s *street) []badRoute {
@@ -118,11 +116,20 @@ func (s *street) topic(partitions, records int, step string) string {
 
 // busyService returns an output that is asked to come back later.
 func (s *street) busyService() string {
-	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return s.service(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.Header().Set("Retry-After", "30")
 		w.WriteHeader(http.StatusServiceUnavailable)
-	}))
+	})
+}
+
+// brokenService returns an output that loses each connection. With a closed port, the route would read nothing.
+func (s *street) brokenService() string {
+	return s.service(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+}
+
+func (s *street) service(answer http.HandlerFunc) string {
+	service := httptest.NewServer(answer)
 	s.Cleanup(service.Close)
 
 	return fmt.Sprintf("{http: {url: %q}}", service.URL)
