@@ -19,7 +19,10 @@ func avroType() connectors.MiddlewareType {
 			NewConfig: func() any { return new(avroConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*avroConfig)
-				return c.capabilities(c.SchemaFile != "")
+				declared := c.capabilities(c.SchemaFile != "")
+				declared.Pure = c.side == route.Output // each decoder would repeat the warning about a union
+
+				return declared
 			},
 			Input: true, Output: true, Yields: true,
 		},

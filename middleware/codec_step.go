@@ -121,10 +121,10 @@ func (c *fixedSchema) on(spec *route.Spec) fixedSchema {
 
 func (c *fixedSchema) capabilities(readsFiles bool) route.MiddlewareCapabilities {
 	if c.side == route.Input {
-		return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, Codec: true, ReplaySame: true, Varies: readsFiles}
+		return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, Codec: true, ReplaySame: true, Varies: readsFiles, Pure: true}
 	}
 
-	return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Codec: true, ReplaySame: true, Varies: readsFiles, Binary: true, ReadsFields: true}
+	return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Codec: true, ReplaySame: true, Varies: readsFiles, Binary: true, ReadsFields: true, Pure: true}
 }
 
 // fixedSchemaStage is the stage of avro or protobuf.

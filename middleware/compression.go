@@ -17,7 +17,7 @@ func compressionType() connectors.MiddlewareType {
 			Name:      "compression",
 			NewConfig: func() any { return new(CompressionConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
-				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, OnDLQ: true, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none"}
+				c := route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, OnDLQ: true, ReplaySame: true, Binary: config.(*CompressionConfig).Algorithm != "none", Pure: true}
 				if config.(*CompressionConfig).OnError == compressionDrop {
 					c.Shape, c.Drops = route.ShapeDrop, true
 				}

@@ -21,9 +21,10 @@ func debeziumType() connectors.MiddlewareType {
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*DebeziumConfig)
 				if c.side == route.Output { // an event has the time at which it was made
-					return route.MiddlewareCapabilities{Shape: route.ShapeSplit, Drops: !c.Truncates, Edits: true, Varies: true, ReplaySame: true, ReadsFields: true}
+					return route.MiddlewareCapabilities{Shape: route.ShapeSplit, Drops: !c.Truncates, Edits: true, Varies: true, ReplaySame: true, ReadsFields: true, Pure: true}
 				}
 
+				// The decoder isn't pure: the last update of a table decides how its later rows are described.
 				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, ReplaySame: true, ReadsFields: true, MakesChanges: true}
 			},
 			Input: true, Output: true,

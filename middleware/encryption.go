@@ -20,11 +20,11 @@ func encryptionType() connectors.MiddlewareType {
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				c := config.(*EncryptionConfig)
 				if c.side == route.Input && c.OnError == encryptionDrop {
-					return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, ReplaySame: true}
+					return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, Edits: true, ReplaySame: true, Pure: true}
 				}
 
 				// A payload that is encrypted again has another nonce.
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: c.side != route.Input, OnDLQ: true, ReplaySame: c.side == route.Input, Binary: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: c.side != route.Input, OnDLQ: true, ReplaySame: c.side == route.Input, Binary: true, Pure: true}
 			},
 			Input: true, Output: true,
 		},

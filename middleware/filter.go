@@ -18,7 +18,7 @@ func filterType() connectors.MiddlewareType {
 			NewConfig: func() any { return new(FilterConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
 				filter := config.(*FilterConfig).filter
-				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: filter != nil && filter.Varies()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeDrop, Drops: true, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: filter != nil && filter.Varies(), Pure: true}
 			},
 			Input: true, Output: true,
 		},

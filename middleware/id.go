@@ -15,7 +15,7 @@ func idType() connectors.MiddlewareType {
 			Name:      "id",
 			NewConfig: func() any { return new(IDConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReplaySame: true, SetsID: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReplaySame: true, SetsID: true, Pure: true}
 			},
 			Input: true, // an id that is set on the output would be too late for the route
 		},

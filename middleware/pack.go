@@ -23,7 +23,7 @@ func packType() connectors.MiddlewareType {
 			Name:      "pack",
 			NewConfig: func() any { return new(PackConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, Packs: true, Binary: true} // a replay may group messages differently
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, Packs: true, Binary: true, Pure: true} // a replay may group messages differently
 			},
 			Output: true,
 		},
@@ -39,7 +39,7 @@ func unpackType() connectors.MiddlewareType {
 			Name:      "unpack",
 			NewConfig: func() any { return new(UnpackConfig) },
 			Capabilities: func(any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeSplit, Edits: true, ReplaySame: true}
+				return route.MiddlewareCapabilities{Shape: route.ShapeSplit, Edits: true, ReplaySame: true, Pure: true}
 			},
 			Input: true,
 		},

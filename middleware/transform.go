@@ -23,7 +23,7 @@ func transformType() connectors.MiddlewareType {
 			Name:      "transform",
 			NewConfig: func() any { return new(TransformConfig) },
 			Capabilities: func(config any) route.MiddlewareCapabilities {
-				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: config.(*TransformConfig).varies()}
+				return route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, ReadsFields: true, OnDLQ: true, ReplaySame: true, Varies: config.(*TransformConfig).varies(), Pure: true}
 			},
 			Input: true, Output: true,
 		},

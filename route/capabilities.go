@@ -268,6 +268,9 @@ type MiddlewareCapabilities struct {
 	// DerivesIDs: with ShapeSplit, each message gets its own PartKey, and its own version of each id that
 	// the record has. It makes up no other ids. Parts and inboxes need that.
 	DerivesIDs bool
+	// Pure: it needs only its batch and its settings. It calls nothing, never waits, and remembers nothing that
+	// shows in its results, counters or warnings. A run may then open and close workers at any time, to use spare CPUs.
+	Pure bool
 }
 
 // withEffects fills in Drops, Edits, Remembers and Varies from what the other fields imply.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -44,10 +45,15 @@ func typeOf[C any, P interface {
 }](name string) connectors.MiddlewareType {
 	return connectors.MiddlewareType{
 		MiddlewareType: route.MiddlewareType{
-			Name:         name,
-			NewConfig:    func() any { return new(C) },
-			Capabilities: func(config any) route.MiddlewareCapabilities { return config.(P).capabilities() },
-			Input:        true, Output: true, Yields: true,
+			Name:      name,
+			NewConfig: func() any { return new(C) },
+			Capabilities: func(config any) route.MiddlewareCapabilities {
+				declared := config.(P).capabilities()
+				declared.Pure = true // workers give their warnings through the stage, so each appears once
+
+				return declared
+			},
+			Input: true, Output: true, Yields: true,
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			return &stage{name: name, config: config.(P), spec: site.Spec, stops: site.OnError == route.OnErrorStop, path: site.Spec.ChangePathAt(config, nil)}, nil
@@ -69,8 +75,8 @@ type stage struct {
 	warned sync.Map          // by subject
 }
 
-func (s *stage) Open(_ context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	return s.config.open(worker{stage: s, log: claim.Log, identity: claim.Identity()}), nil
+func (s *stage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	return s.config.open(worker{stage: s, log: claim.Log, identity: claim.Identity(), isSpare: spare.IsWorker(ctx)}), nil
 }
 
 func (*stage) Close() error { return nil }
@@ -80,6 +86,7 @@ type worker struct {
 	stage    *stage
 	log      *slog.Logger
 	identity message.Identity
+	isSpare  bool // it doesn't get the first records
 }
 
 func (*worker) Close() error { return nil }

@@ -101,7 +101,7 @@ type editor struct {
 func newEditor(w worker, op operation, fields []string, onMissing string) *editor {
 	e := &editor{worker: w, operation: op, fields: fields, onMissing: onMissing, rows: newRowEditor(w, op, len(fields))}
 	e.record.found = make([]bool, len(fields))
-	if onMissing == onWarn {
+	if onMissing == onWarn && !w.isSpare {
 		e.seen = make([]bool, len(fields))
 	}
 
