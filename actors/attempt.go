@@ -407,6 +407,10 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 		return cause.At(cause.Step, err)
 	}
 
+	if !hasFixedWorkers(rt.spec) {
+		run.OpenWorker = rt.openWorker
+	}
+
 	if rt.output == nil {
 		run.Writer, run.WritePolicy, run.Traced = legs[0].writer, legs[0].writePolicy, legs[0].traced
 	} else if run.Output, err = a.openBranch(ctx, rt.output, legs, run.Claim); err != nil {

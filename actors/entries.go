@@ -8,6 +8,7 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -15,6 +16,7 @@ import (
 type listedStage struct {
 	connectors.Stage
 	middleware *route.Middleware
+	share      *spare.Share // nil unless it is pure
 }
 
 // replayEntry is a step at which a dead letter can enter the route again. It is named after the type of

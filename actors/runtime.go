@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -32,6 +33,7 @@ type runtime struct {
 	source  connectors.Source
 	stages  []connectors.Stage // before the output
 	workers int                // number of concurrent middleware chains
+	share   *spare.Share       // of the node's CPUs
 	legs    []*legRuntime      // one for each of spec.Outputs
 	output  *branchRuntime     // nil if the output isn't composed
 	store   checkpoint.Store   // of the route's record
@@ -92,6 +94,7 @@ type runtimeKey struct {
 type runtimes struct {
 	cfg     Config
 	flushes sync.Map // see flushTraces
+	turns   *spare.Turns
 	// fallback is the dlq of the steps that have none. Only a replay may have it.
 	fallback deadLetterSink
 
@@ -108,7 +111,7 @@ type runtimeEntry struct {
 }
 
 func newRuntimes(cfg Config) *runtimes {
-	return &runtimes{cfg: cfg, open: map[runtimeKey]*runtimeEntry{}}
+	return &runtimes{cfg: cfg, turns: spare.NewTurns(spare.CPUs), open: map[runtimeKey]*runtimeEntry{}}
 }
 
 // acquire returns the runtime of a route generation and a function that releases it. It reads the route's
@@ -162,7 +165,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 }
 
 func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, fallback: rs.fallback, rt: &runtime{loggedRounding: new(roundedValues), spec: spec}}
+	b := runtimeBuilder{cfg: &rs.cfg, fallback: rs.fallback, rt: &runtime{loggedRounding: new(roundedValues), spec: spec, share: rs.turns.NewShare()}}
 	b.rt.close = sync.OnceFunc(func() {
 		rs.flushTraces(b.rt.tracer)
 		b.closeAll()
@@ -414,7 +417,12 @@ func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint
 	for i := range slices.Backward(list) {
 		opened, err := b.cfg.Registry.Stages(b.rt.spec, list[i:i+1], cmp.Or(dlq, b.fallback.endpoint), b.cfg.Env)
 		for _, stage := range opened {
-			b.opened, stages = append(b.opened, stage), append(stages, listedStage{stage, &list[i]})
+			listed := listedStage{Stage: stage, middleware: &list[i]}
+			if isPure(list[i].Capabilities()) {
+				listed.share = b.rt.share
+			}
+
+			b.opened, stages = append(b.opened, stage), append(stages, listed)
 		}
 
 		if err != nil {
@@ -457,44 +465,6 @@ func (rs *runtimes) close() {
 			<-entry.buildTurn
 		default:
 		}
-	}
-}
-
-// openChains opens the middlewares of each worker of a run.
-func (rt *runtime) openChains(ctx context.Context, claim connectors.Claim) (chains [][]connectors.Middleware, err error) {
-	if len(rt.stages) == 0 {
-		return nil, nil
-	}
-
-	for range rt.workers {
-		chain, err := openMiddlewares(ctx, rt.stages, claim)
-		chains = append(chains, chain)
-		if err != nil {
-			closeChains(chains)
-			return nil, err
-		}
-	}
-
-	return chains, nil
-}
-
-// openMiddlewares opens one chain. After an error it returns what was opened.
-func openMiddlewares(ctx context.Context, stages []connectors.Stage, claim connectors.Claim) (chain []connectors.Middleware, err error) {
-	for _, stage := range stages {
-		middleware, err := stage.Open(ctx, withOwnCalls(claim))
-		if err != nil {
-			return chain, fmt.Errorf("open middleware: %w", err)
-		}
-
-		chain = append(chain, middleware)
-	}
-
-	return chain, nil
-}
-
-func closeChains(chains [][]connectors.Middleware) {
-	for _, middleware := range slices.Concat(chains...) {
-		_ = middleware.Close()
 	}
 }
 

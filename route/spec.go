@@ -13,7 +13,7 @@ type Spec struct {
 	Input       Endpoint
 	Output      Endpoint
 
-	// Concurrency is the number of middleware workers; order is kept.
+	// Concurrency is the number of middleware workers; order is kept. See also SetsConcurrency.
 	Concurrency int
 	// Partitions is the number of consumers of a queue.
 	Partitions int
@@ -67,6 +67,12 @@ type Spec struct {
 	secrets *secretReferences
 	// source is the route as it was decoded, for Normalized and Masked.
 	source *node
+}
+
+// SetsConcurrency reports whether the route has a value for concurrency, even if that is 1.
+// Without one, pure steps get as many workers as they can use.
+func (s *Spec) SetsConcurrency() bool {
+	return s.source == nil || FirstDefaults{source: s.source}.IsSet("concurrency")
 }
 
 // Endpoint is one side of a route: the type's name, its decoded config and the

@@ -27,6 +27,8 @@ type Config struct {
 	// Middlewares holds the chain of each worker. It may be empty. The order of batches
 	// is kept for any number of workers.
 	Middlewares [][]connectors.Middleware
+	// OpenWorker opens another chain. Unless it is nil, a run with one chain of pure steps adds workers under load.
+	OpenWorker func(context.Context, connectors.Claim) ([]connectors.Middleware, error)
 	// WritePolicy holds the retries, timeouts and buffer of the output.
 	WritePolicy connectors.WritePolicy
 	// DeadLetters takes the records that can't be processed. It is nil if the route

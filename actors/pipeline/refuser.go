@@ -65,6 +65,9 @@ func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middlew
 
 // runChain is runMiddlewares from the middleware chain[from] on.
 func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, from int, it *item, pass passOn) (stop error) {
+	var turn heldTurn
+	defer turn.release()
+
 	for i := from; i < len(chain); i++ {
 		if err := r.passPortions(ctx, chain, i, it, pass); err != nil {
 			return err
@@ -74,9 +77,13 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 			return err
 		}
 
-		middleware, count := chain[i], r.entries.Counts.ofMiddleware(i)
+		middleware, count := turn.takeFor(ctx, chain[i]), r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
 		err := middleware.Process(ctx, it.batch)
+		if err != nil || r.aside != nil || !beginsPure(chain[i+1:]) { // what follows may wait
+			turn.release()
+		}
+
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
 			stop = r.atEntry(r.entries.at(i)).haltBatch(it, halt)

@@ -1,0 +1,178 @@
+package pipeline
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// sequencer gives batches to several workers, and passes them on in the order in which they were read.
+// A worker has a goroutine only while it has a batch.
+type sequencer struct {
+	run     *run
+	group   *errgroup.Group
+	workers *workerPool
+	// queue has the items that were read and not passed on, in their order.
+	queue    []*queuedItem
+	finished chan *queuedItem // nil until the first goroutine starts
+}
+
+// queuedItem is an item in the sequencer's queue. Until isDone, its worker owns it.
+type queuedItem struct {
+	item      item
+	worker    int
+	inSteps   time.Duration
+	err       error // of runMiddlewares
+	processed bool  // false if the worker panicked, which loses the batch
+
+	isDone bool
+	// firstAt is when it was both done and the first of the queue.
+	firstAt time.Time
+}
+
+// sequenceItems is stageLoop for several workers. After an error, it returns all later batches to the source,
+// even processed ones.
+func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<- item) error {
+	defer close(out)
+	working, stop := s.run.stopOnDrain(ctx)
+	defer s.returnQueued()
+	defer stop()
+
+	for in != nil || len(s.queue) > 0 {
+		var admitted <-chan item
+		if s.workers.admits(len(s.queue)) {
+			admitted = in
+		}
+
+		var ready chan<- item
+		var next item
+		if first := s.firstDone(); first != nil {
+			if !first.processed || first.err != nil {
+				return s.endAtFirst(ctx, working, stop, in, out)
+			}
+
+			ready, next = out, first.item
+		}
+
+		select {
+		case it, ok := <-admitted:
+			if ok {
+				s.begin(working, it)
+			} else {
+				in = nil
+			}
+		case queued := <-s.finished:
+			s.finish(queued)
+		case ready <- next:
+			if first := s.pop(); first.item.batch != nil {
+				s.workers.adapt(working, first.inSteps, time.Since(first.firstAt), len(in) > 0)
+			}
+		case <-s.workers.nextTrim:
+			s.workers.trim()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+
+	return nil
+}
+
+// begin queues an item, and gives its batch to a worker.
+func (s *sequencer) begin(ctx context.Context, it item) {
+	queued := &queuedItem{item: it, processed: it.batch == nil, isDone: it.batch == nil}
+	s.queue = append(s.queue, queued)
+	if queued.isDone {
+		return
+	}
+
+	queued.worker = s.workers.take()
+	chain := s.workers.chains[queued.worker].steps
+	process := func() {
+		began := time.Now()
+		queued.err = s.run.out.runMiddlewares(ctx, chain, &queued.item, nil)
+		queued.inSteps, queued.processed = time.Since(began), true
+	}
+
+	if s.workers.width == 1 { // so cheap steps cost no more than in stageLoop
+		defer s.finish(queued)
+		process()
+
+		return
+	}
+
+	if s.finished == nil {
+		s.finished = make(chan *queuedItem)
+	}
+
+	s.group.Go(s.run.recoverPanic(func() error {
+		defer func() { s.finished <- queued }()
+		process()
+
+		return nil
+	}))
+}
+
+func (s *sequencer) finish(queued *queuedItem) {
+	queued.isDone = true
+	s.workers.put(queued.worker)
+}
+
+// firstDone returns the first item, or nil unless that is done.
+func (s *sequencer) firstDone() *queuedItem {
+	if len(s.queue) == 0 || !s.queue[0].isDone {
+		return nil
+	}
+
+	first := s.queue[0]
+	if first.firstAt.IsZero() {
+		first.firstAt = time.Now()
+	}
+
+	return first
+}
+
+func (s *sequencer) pop() *queuedItem {
+	first := s.queue[0]
+	s.queue = slices.Delete(s.queue, 0, 1)
+
+	return first
+}
+
+// endAtFirst ends the loop at the first item, whose steps have failed. It stops the other workers at once,
+// since a handler would continue its effects until the writer has finished.
+func (s *sequencer) endAtFirst(ctx, working context.Context, stopWorkers func(), in <-chan item, out chan<- item) error {
+	if first := s.queue[0]; first.processed && working.Err() == nil {
+		stopWorkers()
+		if err := s.run.sendItem(ctx, out, s.pop().item); err != nil {
+			return err
+		}
+
+		return s.run.sendItem(ctx, out, item{err: first.err})
+	}
+
+	// A drain, a panic or the end of the run. The reader also stops, and closes the channel.
+	if in != nil {
+		for it := range in {
+			s.run.Stats.returnBatch(it.batch)
+		}
+	}
+
+	return ctx.Err() // nil for a drain
+}
+
+// returnQueued waits for the workers, returns their batches to the source, and closes the added workers.
+func (s *sequencer) returnQueued() {
+	for s.workers.busy > 0 {
+		s.finish(<-s.finished)
+	}
+
+	for _, queued := range s.queue {
+		if queued.processed { // Run counts the batch of a panic
+			s.run.Stats.returnBatch(queued.item.batch)
+		}
+	}
+
+	s.workers.closeFrom(s.workers.given)
+}
