@@ -152,7 +152,10 @@ func (o *randomRuns) run() bool {
 		l.cfg.WritePolicy.Retry = nil
 	}
 
-	l.workers(1+o.below(4), o.stage)
+	if l.workers(1+o.below(4), o.stage); o.one(3) {
+		l.pure(4, o.stage)
+	}
+
 	ctx, kill := context.WithCancelCause(o.t.Context())
 	defer kill(nil)
 	drain := make(chan struct{})
