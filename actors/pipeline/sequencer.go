@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/mqbridge/mqb/connectors"
 )
 
 // sequencer gives batches to several workers, and passes them on in the order in which they were read.
@@ -17,6 +19,7 @@ type sequencer struct {
 	// queue has the items that were read and not passed on, in their order.
 	queue    []*queuedItem
 	finished chan *queuedItem // nil until the first goroutine starts
+	unused   *queuedItem      // saves an allocation, since a batch may have just one message
 }
 
 // queuedItem is an item in the sequencer's queue. Until isDone, its worker owns it.
@@ -66,9 +69,12 @@ func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<
 		case queued := <-s.finished:
 			s.finish(queued)
 		case ready <- next:
-			if first := s.pop(); first.item.batch != nil {
+			first := s.pop()
+			if first.item.batch != nil {
 				s.workers.adapt(working, first.inSteps, time.Since(first.firstAt), len(in) > 0)
 			}
+
+			first.item, s.unused = item{}, first
 		case <-s.workers.nextTrim:
 			s.workers.trim()
 		case <-ctx.Done():
@@ -81,23 +87,22 @@ func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<
 
 // begin queues an item, and gives its batch to a worker.
 func (s *sequencer) begin(ctx context.Context, it item) {
-	queued := &queuedItem{item: it, processed: it.batch == nil, isDone: it.batch == nil}
-	s.queue = append(s.queue, queued)
+	queued := s.unused
+	if queued == nil {
+		queued = new(queuedItem)
+	}
+
+	*queued = queuedItem{item: it, processed: it.batch == nil, isDone: it.batch == nil}
+	s.queue, s.unused = append(s.queue, queued), nil
 	if queued.isDone {
 		return
 	}
 
 	queued.worker = s.workers.take()
 	chain := s.workers.chains[queued.worker].steps
-	process := func() {
-		began := time.Now()
-		queued.err = s.run.out.runMiddlewares(ctx, chain, &queued.item, nil)
-		queued.inSteps, queued.processed = time.Since(began), true
-	}
-
-	if s.workers.width == 1 { // so cheap steps cost no more than in stageLoop
+	if s.workers.width == 1 { // a goroutine would cost more than cheap steps do
 		defer s.finish(queued)
-		process()
+		s.process(ctx, chain, queued)
 
 		return
 	}
@@ -108,10 +113,16 @@ func (s *sequencer) begin(ctx context.Context, it item) {
 
 	s.group.Go(s.run.recoverPanic(func() error {
 		defer func() { s.finished <- queued }()
-		process()
+		s.process(ctx, chain, queued)
 
 		return nil
 	}))
+}
+
+func (s *sequencer) process(ctx context.Context, chain []connectors.Middleware, queued *queuedItem) {
+	began := time.Now()
+	queued.err = s.run.out.runMiddlewares(ctx, chain, &queued.item, nil)
+	queued.inSteps, queued.processed = time.Since(began), true
 }
 
 func (s *sequencer) finish(queued *queuedItem) {
