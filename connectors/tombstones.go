@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -44,6 +45,9 @@ type bypass struct {
 	given, results message.Batch
 	places         []int // of each result, after the tombstones are back
 }
+
+// GrowthMeter implements growth.Metered.
+func (b *bypass) GrowthMeter() *growth.Meter { return growth.MeterOf(b.Middleware) }
 
 // Process implements Middleware. Only a batch with a tombstone is copied.
 func (b *bypass) Process(ctx context.Context, batch *message.Batch) error {

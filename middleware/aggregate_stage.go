@@ -13,6 +13,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -531,9 +532,7 @@ func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
 		}
 	}
 
-	if cap(m.spare) > maxSpareBytes {
-		m.spare = nil
-	}
+	growth.Trim(&m.spare, &m.scratch, &m.input, &m.texts[0], &m.texts[1])
 
 	switch {
 	case bad.Rows == nil:

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
@@ -25,6 +26,7 @@ type messageConverter interface {
 
 // codecStep is one worker of schema_registry, avro or protobuf.
 type codecStep struct {
+	growth.Meter
 	name            string
 	converter       messageConverter
 	stop            bool // on_error: stop
@@ -40,7 +42,7 @@ func (m *codecStep) Process(ctx context.Context, b *message.Batch) error {
 
 	m.converter.Begin()
 	m.spare = b.RewriteDescribed(m.spare, func(dst []byte, i int) []byte {
-		if failure != nil || m.stop && len(bad.Rows) > 0 {
+		if failure != nil || m.stop && len(bad.Rows) > 0 || m.Postpones(b, i, len(dst)) {
 			return append(dst, b.Payload(i)...)
 		}
 
@@ -59,9 +61,7 @@ func (m *codecStep) Process(ctx context.Context, b *message.Batch) error {
 
 		return append(dst, b.Payload(i)...)
 	})
-	if cap(m.spare) > maxSpareBytes {
-		m.spare = nil
-	}
+	growth.Trim(&m.spare)
 
 	if failure != nil {
 		return fmt.Errorf("%s: %w", m.name, failure)
@@ -86,7 +86,7 @@ func (m *codecStep) removeTombstones(b *message.Batch, bad []connectors.RowError
 		}
 
 		// Messages after a stop are read again, so they must not count as filtered now (invariant 4).
-		if m.stop && passed > 0 || !b.IsTombstone(i) {
+		if m.stop && passed > 0 || !b.IsTombstone(i) || m.HasPostponed(b, i) {
 			return true
 		}
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -64,8 +65,7 @@ func (c *CompressionConfig) Validate(side route.Side) []error {
 	return nil
 }
 
-// maxBatchBytes bounds the decompressed payloads of a batch. The memory budget of the
-// process does not include them.
+// maxBatchBytes bounds the results of a batch that can't be passed on in portions, see package growth.
 const maxBatchBytes = 256 << 20
 
 // noCompression passes batches on.
@@ -76,6 +76,7 @@ func (noCompression) Close() error                                  { return nil
 
 // compression is used by one worker.
 type compression struct {
+	growth.Meter
 	converter  codec.Converter
 	decompress bool
 	drop, stop bool
@@ -101,7 +102,7 @@ func (m *compression) Process(_ context.Context, b *message.Batch) error {
 	m.spare = b.Rewrite(m.spare, func(dst []byte, i int) []byte {
 		src := b.Payload(i)
 		tooMuch = tooMuch || len(dst) > maxBatchBytes
-		if len(bad.Rows) > 0 && m.stop && !m.drop || tooMuch {
+		if len(bad.Rows) > 0 && m.stop && !m.drop || tooMuch || m.Postpones(b, i, len(dst)) {
 			return append(dst, src...)
 		}
 
@@ -113,9 +114,7 @@ func (m *compression) Process(_ context.Context, b *message.Batch) error {
 
 		return dst
 	})
-	if cap(m.spare) > maxSpareBytes {
-		m.spare = nil
-	}
+	growth.Trim(&m.spare)
 
 	switch {
 	case tooMuch:

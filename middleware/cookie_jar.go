@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -127,6 +128,7 @@ func (s *cookieSession) setFromHeader(line string, most int) {
 }
 
 type cookieJar struct {
+	growth.Meter
 	config  *CookieJarConfig
 	session *cookieSession
 }
@@ -135,7 +137,7 @@ type cookieJar struct {
 func (m *cookieJar) Process(_ context.Context, b *message.Batch) error {
 	m.session.mu.Lock()
 	defer m.session.mu.Unlock()
-	for i := range b.Len() {
+	for i := 0; i < b.Len() && !m.Postpones(b, i, 0); i++ {
 		m.learn(b, i)
 		m.add(b, i)
 	}

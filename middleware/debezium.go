@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/debezium"
 	"github.com/mqbridge/mqb/route"
@@ -157,6 +158,7 @@ func (debeziumStage) Close() error { return nil }
 
 // debeziumConverter is used by one worker.
 type debeziumConverter struct {
+	growth.Meter
 	// convert appends what becomes of message i to out, which may be nothing.
 	convert func(out, in *message.Batch, i int) error
 	stop    bool
@@ -178,7 +180,7 @@ func (m *debeziumConverter) Process(_ context.Context, b *message.Batch) error {
 		}
 
 		// Messages after a stop are read again, so they must not count as filtered now (invariant 4).
-		if bad != nil && m.stop {
+		if bad != nil && m.stop || m.Postpones(b, i, m.out.Bytes()) {
 			m.out.AppendFrom(b, i)
 			return true
 		}

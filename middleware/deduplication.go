@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -356,6 +357,8 @@ func (m *deduplication) readKeys(b *message.Batch) []string {
 			break
 		}
 	}
+
+	growth.Trim(&m.scratch)
 
 	return keys
 }

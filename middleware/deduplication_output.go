@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -49,6 +50,8 @@ func (m *inboxKeys) Process(_ context.Context, b *message.Batch) error {
 		m.id = append(append(append(m.id[:0], kind...), ':'), m.key...)
 		b.PutMeta(i, route.InboxKey, m.id)
 	}
+
+	growth.Trim(&m.key, &m.id)
 
 	return bad.AsError()
 }

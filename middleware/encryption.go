@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -140,9 +141,7 @@ func (m *encryption) Process(_ context.Context, b *message.Batch) error {
 
 		return append(dst, src...)
 	})
-	if cap(m.spare) > maxSpareBytes {
-		m.spare = nil
-	}
+	growth.Trim(&m.spare)
 
 	b.DropRows(drop)
 	return bad.AsError()

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -65,12 +66,13 @@ func (c *IDConfig) Validate(route.Side) []error {
 }
 
 type id struct {
+	growth.Meter
 	template *route.Template
 	scratch  []byte
 }
 
 func (m *id) Process(_ context.Context, b *message.Batch) error {
-	for i := range b.Len() {
+	for i := 0; i < b.Len() && !m.Postpones(b, i, 0); i++ {
 		var ok bool
 		m.scratch, ok = m.template.Append(m.scratch[:0], b, i, route.RenderOptions{})
 		// An id with a missing part could be shared by unrelated messages. A step that

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/outage"
 	"github.com/mqbridge/mqb/internal/panics"
@@ -292,11 +293,13 @@ func (m *lookup) Process(ctx context.Context, b *message.Batch) error {
 
 		return append(dst, text...)
 	})
-	if cap(m.spare) > maxSpareBytes {
-		m.spare = nil
-	}
+	growth.Trim(&m.spare, &m.texts[0], &m.texts[1])
 
 	m.markFound(b)
+	for _, q := range m.questions {
+		q.dropLargeBuffers()
+	}
+
 	return bad.AsError()
 }
 
@@ -429,6 +432,16 @@ func (q *question) ask(ctx context.Context, b *message.Batch) error {
 	return nil
 }
 
+// dropLargeBuffers ends the use of a batch's answers.
+func (q *question) dropLargeBuffers() {
+	clear(q.answers)
+	growth.Trim(&q.text, &q.scratch, &q.path, &q.query, &q.key)
+
+	if q.request.Bytes()+q.replies.Bytes() > maxSpareBytes {
+		q.request, q.replies = message.NewBatch(), message.NewBatch()
+	}
+}
+
 // isFaultOfMessage reports whether a service refused one message, and not all of them.
 func isFaultOfMessage(err error) bool {
 	var classed *connectors.Error
@@ -437,10 +450,6 @@ func isFaultOfMessage(err error) bool {
 
 // buildRequest makes the request of each message, unless its values address nothing.
 func (q *question) buildRequest(b *message.Batch) {
-	if q.request.Bytes() > maxSpareBytes {
-		q.request, q.replies = message.NewBatch(), message.NewBatch()
-	}
-
 	// Replies are matched by ordinal. Messages of one record share theirs, so number them.
 	rising := true
 	for i := 1; i < b.Len(); i++ {

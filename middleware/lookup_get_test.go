@@ -13,6 +13,7 @@ import (
 	httpoutput "github.com/mqbridge/mqb/connectors/http"
 	"github.com/mqbridge/mqb/connectors/null"
 	"github.com/mqbridge/mqb/connectors/static"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
 )
@@ -34,7 +35,7 @@ func lookupWorkers(t *testing.T, registry *connectors.Registry, spec *route.Spec
 	t.Cleanup(func() { _ = stages[0].Close() })
 
 	return func() connectors.Middleware {
-		m, err := stages[0].Open(t.Context(), connectors.Claim{Spec: spec, Gate: func() error { return nil }, Log: slog.New(slog.DiscardHandler)})
+		m, err := stages[0].Open(t.Context(), connectors.Claim{Budget: message.NewBudget(64 << 20), Spec: spec, Gate: func() error { return nil }, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}

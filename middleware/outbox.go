@@ -14,6 +14,7 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
@@ -181,6 +182,7 @@ func (m *outbox) Process(_ context.Context, b *message.Batch) error {
 	})
 
 	b.Exchange(m.out)
+	growth.Trim(&m.names, &m.name)
 	if m.out.Bytes() > maxSpareBytes {
 		m.out, m.fields, m.value, m.object = message.NewBatch(), nil, nil, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -251,6 +252,7 @@ func (unpackStage) Close() error { return nil }
 
 // unpack is used by one worker.
 type unpack struct {
+	growth.Meter
 	config   *UnpackConfig
 	stop     bool // the route stops at a bad record; see filter
 	identity message.Identity
@@ -264,7 +266,7 @@ func (m *unpack) Process(_ context.Context, b *message.Batch) error {
 	var bad connectors.RowsError
 	var drop []int
 	for i := range b.Len() {
-		if m.stop && bad.Rows != nil {
+		if m.stop && bad.Rows != nil || m.Postpones(b, i, m.out.Bytes()) {
 			m.out.AppendFrom(b, i)
 			continue
 		}
@@ -272,6 +274,7 @@ func (m *unpack) Process(_ context.Context, b *message.Batch) error {
 		before := m.out.Len()
 		err := m.takeApart(b, i)
 		if m.out.Bytes() > maxBatchBytes {
+			m.out = message.NewBatch()
 			return connectors.Permanent(fmt.Errorf("unpack: the messages of a batch have more than %d MiB", maxBatchBytes>>20), "a smaller batch_size")
 		}
 
@@ -360,6 +363,10 @@ func (m *unpack) takeApart(b *message.Batch, i int) error {
 
 		if r.isBroken {
 			return errors.New("the message is cut off or damaged")
+		}
+
+		if m.out.Bytes() > maxBatchBytes {
+			return nil // Process refuses the batch
 		}
 	}
 

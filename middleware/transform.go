@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
@@ -185,6 +186,7 @@ func (c *TransformConfig) parseSchema(text []byte) (*schema.Schema, error) {
 }
 
 type transform struct {
+	growth.Meter
 	mapping      *mappingState // nil without one
 	expression   *route.Expression
 	schema       *schema.Converter               // nil without one
@@ -231,7 +233,7 @@ func (t *transform) Process(_ context.Context, b *message.Batch) error {
 	hasRows := b.HasRows()
 	t.spare = b.RewriteDescribed(t.spare, func(dst []byte, i int) []byte {
 		mark := len(dst)
-		if bad == nil || !t.stop {
+		if (bad == nil || !t.stop) && !t.Postpones(b, i, len(dst)) {
 			out, err := t.transformChange(dst, b, i)
 			if err == nil {
 				if hasRows {
@@ -260,9 +262,7 @@ func (t *transform) Process(_ context.Context, b *message.Batch) error {
 
 		return append(dst, b.Payload(i)...)
 	})
-	if cap(t.spare) > maxSpareBytes {
-		t.spare = nil
-	}
+	growth.Trim(&t.spare)
 
 	if passed != nil {
 		for _, row := range passed.Rows {
@@ -294,9 +294,7 @@ func oneLine(dst []byte, mark int) []byte {
 	return out
 }
 
-// maxSpareBytes bounds the buffer that a worker keeps between batches. The garbage
-// collector frees larger ones.
-const maxSpareBytes = 4 << 20
+const maxSpareBytes = growth.MaxSpareBytes
 
 // transformRecord appends the new payload of message i to dst. After an error, out
 // still has the old content of dst.

@@ -22,6 +22,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/middleware/internal/edit"
 	"github.com/mqbridge/mqb/middleware/state"
 )
@@ -51,7 +52,7 @@ func openInMemory(ctx context.Context, url string, options state.Options) (state
 func listTypes(open StateOpener) []connectors.MiddlewareType {
 	types := []connectors.MiddlewareType{aggregateType(open), avroType(), bufferType(), compressionType(), cookieJarType(), debeziumType(), deduplicationType(open), delayType(), dlqType(), encryptionType(), filterType(), idType(), limiterType(), lookupType(), metricsType(), otelType(), outboxType(), packType(), parallelType(), protobufType(), randomPanicType(), retryType(), schemaRegistryType(), timeoutType(), transformType(), unpackType(), weakJoinType()}
 
-	return append(types, edit.Types()...)
+	return lists.Map(append(types, edit.Types()...), renewing)
 }
 
 // newStore returns the store of a stage, which opens when its first run begins.

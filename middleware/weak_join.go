@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
@@ -162,6 +163,7 @@ func (m *weakJoin) Process(_ context.Context, b *message.Batch) error {
 		b.End = m.oldest().before
 	}
 
+	growth.Trim(&m.text)
 	if m.out.Bytes() > maxSpareBytes {
 		m.out = message.NewBatch()
 	}

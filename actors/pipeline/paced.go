@@ -3,8 +3,10 @@ package pipeline
 import (
 	"context"
 	"slices"
+	"sort"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/message"
 )
@@ -26,17 +28,7 @@ func (r *refuser) passPortions(ctx context.Context, chain []connectors.Middlewar
 		portion := it.takePortion(start, end)
 		start = end
 
-		if err := r.runChain(ctx, chain, i, &portion, pass); err != nil {
-			r.Stats.returnBatch(batch)
-			*it = portion
-
-			return err
-		}
-
-		if err := pass(portion); err != nil {
-			r.Stats.returnBatch(batch)
-			*it = item{}
-
+		if err := r.passPortion(ctx, chain, i, it, portion, pass); err != nil {
 			return err
 		}
 	}
@@ -49,32 +41,74 @@ func (r *refuser) passPortions(ctx context.Context, chain []connectors.Middlewar
 	return nil
 }
 
-// portionEnd returns the end of at least size messages from start on. A portion ends only where reading can resume
-// without a loss or a repeat, so never inside a record, or among messages that a middleware has held.
-func portionEnd(batch *message.Batch, start, size int) int {
-	for end := start + size; end < batch.Len() && batch.Positions != nil && batch.Limit == nil; end++ {
-		if continuesRecord(batch, end) {
-			continue
-		}
-
-		if after := batch.PositionAfter(end - 1); after.Compare(batch.From) > 0 && after.Compare(positionAfter(batch, end)) < 0 && after.Compare(batch.End) < 0 {
-			return end
-		}
+// passPortion runs a portion of it through the middlewares from chain[from] on, and passes it on.
+func (r *refuser) passPortion(ctx context.Context, chain []connectors.Middleware, from int, it *item, portion item, pass passOn) error {
+	err := r.runChain(ctx, chain, from, &portion, pass)
+	if err == nil {
+		err, portion = pass(portion), item{}
 	}
 
-	return batch.Len()
+	if err != nil {
+		r.Stats.returnBatch(it.batch)
+		*it = portion
+	}
+
+	return err
+}
+
+// portionEnd returns the end of at least size messages from start on.
+func portionEnd(batch *message.Batch, start, size int) int {
+	end := min(start+size, batch.Len())
+	for end < batch.Len() && !canEndPortion(batch, end) {
+		end++
+	}
+
+	return end
+}
+
+// canEndPortion reports whether reading can resume before message end without a loss or a repeat. It never
+// can inside a record, or among messages that a middleware has held.
+func canEndPortion(batch *message.Batch, end int) bool {
+	if batch.Positions == nil || batch.Limit != nil || continuesRecord(batch, end) {
+		return false
+	}
+
+	after := batch.PositionAfter(end - 1)
+
+	return after.Compare(batch.From) > 0 && after.Compare(positionAfter(batch, end)) < 0 && after.Compare(batch.End) < 0
 }
 
 // takePortion copies messages [start, end), and takes their dead letters and counts. The batch keeps the messages,
 // because removing them each time would take quadratic time. The last portion counts what was filtered before.
 func (it *item) takePortion(start, end int) item {
-	batch, portion := it.batch, item{batch: message.NewBatch()}
+	batch, part := it.batch, message.NewBatch()
 	for m := start; m < end; m++ {
-		portion.batch.AppendFrom(batch, m)
+		part.AppendFrom(batch, m)
 	}
 
+	return it.divide(part, growth.Cut{LastOrdinal: batch.Msg(end - 1).Ordinal, End: batch.PositionAfter(end - 1)})
+}
+
+// takeGrown takes the results before a cut out of the batch, with the memory that holds them. Only the rest is copied.
+// The batch keeps its lease, which so covers one portion after the other.
+func (it *item) takeGrown(cut growth.Cut) item {
+	batch, part := it.batch, message.NewBatch()
+	end := sort.Search(batch.Len(), func(m int) bool { return batch.Msg(m).Ordinal > cut.LastOrdinal })
+	for m := end; m < batch.Len(); m++ {
+		part.AppendFrom(batch, m)
+	}
+
+	batch.Truncate(end)
+	batch.Exchange(part)
+
+	return it.divide(part, cut)
+}
+
+// divide makes a portion of part, with the positions, dead letters and counts before a cut.
+func (it *item) divide(part *message.Batch, cut growth.Cut) item {
+	batch, portion := it.batch, item{batch: part}
 	it.letters = slices.DeleteFunc(it.letters, func(letter deadLetter) bool {
-		isPassed := letter.Ordinal <= batch.Msg(end-1).Ordinal
+		isPassed := letter.Ordinal <= cut.LastOrdinal
 		if isPassed {
 			portion.letters = append(portion.letters, letter)
 		}
@@ -82,8 +116,7 @@ func (it *item) takePortion(start, end int) item {
 		return isPassed
 	})
 
-	part := portion.batch
-	part.From, part.End, part.Positions, part.Limit = batch.From, batch.PositionAfter(end-1), batch.Positions, batch.Limit
+	part.From, part.End, part.Positions, part.Limit = batch.From, cut.End, batch.Positions, batch.Limit
 	part.Read, part.Dropped = part.Len()+len(portion.letters), len(portion.letters)
 	batch.From, batch.Read, batch.Dropped = part.End, batch.Read-part.Read, batch.Dropped-part.Dropped
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
@@ -57,8 +58,8 @@ type refusedCaller interface {
 // the messages before the one that failed. They are written, so they pass through the rest of the
 // chain, too.
 //
-// If a middleware sets a pace, pass gets the portions before the last one, unless it is nil. The item
-// may then have another batch, or none if pass has failed.
+// If a middleware sets a pace or makes the batch much larger, pass gets the portions before the last one,
+// unless it is nil. The item may then have another batch, or none if pass has failed.
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item, pass passOn) error {
 	return r.runChain(ctx, chain, 0, it, pass)
 }
@@ -76,7 +77,7 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 
 		middleware, count := chain[i], r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
-		err := middleware.Process(ctx, it.batch)
+		cut, err := processPortion(ctx, middleware, it.batch, pass != nil)
 		r.passReplies(middleware)
 		if halt, ok := errors.AsType[*connectors.HaltError](err); ok {
 			stop = r.atEntry(r.entries.at(i)).haltBatch(it, halt)
@@ -95,6 +96,18 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 			r.returnAll(it)
 		}
 
+		if cut != nil && err == nil {
+			portion := it.takeGrown(*cut)
+			count.addIn(-it.batch.Len())
+			count.addOut(portion.batch.Len())
+			if err := r.passPortion(ctx, chain, i+1, it, portion, pass); err != nil {
+				return err
+			}
+
+			i-- // the same middleware gets the rest
+			continue
+		}
+
 		count.addOut(it.batch.Len())
 		if stop = cmp.Or(err, stop); err != nil && !isRefusal {
 			break
@@ -107,6 +120,27 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 
 	r.entries.Counts.End.enter(it.batch)
 	return cause.At(cause.Step, stop)
+}
+
+// maxBatchBytes is what the offsets of a batch can address.
+const maxBatchBytes = 4 << 30
+
+// processPortion runs one middleware, and charges what it has added. If the batch may be divided, the
+// middleware may stop at a cut.
+func processPortion(ctx context.Context, middleware connectors.Middleware, batch *message.Batch, mayDivide bool) (*growth.Cut, error) {
+	meter := growth.MeterOf(middleware)
+	if mayDivide {
+		meter.Start(batch, canEndPortion)
+	}
+
+	err := middleware.Process(ctx, batch)
+	if int64(len(batch.Arena)) >= maxBatchBytes {
+		err = connectors.Permanent(fmt.Errorf("a step made more than %d GiB of one batch", maxBatchBytes>>30), "a smaller batch_size")
+	}
+
+	batch.ChargeGrowth()
+
+	return meter.Finish(), err
 }
 
 // returnAll empties a batch. None of it is passed on, so its dead letters aren't written either.

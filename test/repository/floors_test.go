@@ -16,7 +16,7 @@ import (
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
 	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timetext", "version", "wait", "wording"},
-	{"combine", "fault", "message", "panics", "throttle"},
+	{"combine", "fault", "growth", "message", "panics", "throttle"},
 	{"displaced", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},

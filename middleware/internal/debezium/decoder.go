@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
@@ -62,6 +63,10 @@ func (d *Decoder) Decode(out, in *message.Batch, i int) error {
 		return nil
 	}
 
+	if len(in.Payload(i))+len(in.Key(i)) > growth.MaxSpareBytes {
+		defer d.dropScratch()
+	}
+
 	if from := in.Row(i).Table; from != nil && (from.System == message.SystemAvro || from.System == message.SystemProtobuf) {
 		return fmt.Errorf("the event was decoded as plain %s, without Debezium's types (use Avro, and put debezium directly after schema_registry)", from.System)
 	}
@@ -97,6 +102,10 @@ func (d *Decoder) Decode(out, in *message.Batch, i int) error {
 	copyMetadata(out, in, i)
 	addSourceMetadata(out, table.described)
 	return nil
+}
+
+func (d *Decoder) dropScratch() {
+	*d = Decoder{options: d.options, placeholders: d.placeholders, tables: d.tables, tableBytes: d.tableBytes}
 }
 
 // addSourceMetadata describes the last message in the way of the inputs that capture changes.

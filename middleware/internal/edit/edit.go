@@ -13,6 +13,7 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/message"
@@ -83,6 +84,7 @@ func (*stage) Close() error { return nil }
 
 // worker is what the middlewares of all steps have in common.
 type worker struct {
+	growth.Meter
 	stage    *stage
 	log      *slog.Logger
 	identity message.Identity
@@ -112,8 +114,7 @@ func rowsError(bad []connectors.RowError) error {
 }
 
 const (
-	// maxSpareBytes bounds the buffers that a worker keeps between batches.
-	maxSpareBytes = 4 << 20
+	maxSpareBytes = growth.MaxSpareBytes
 	// maxGrowth bounds what a step adds to a batch, and maxRecordGrowth what it makes of one record.
 	maxGrowth       = 256 << 20
 	maxRecordGrowth = maxGrowth / 2

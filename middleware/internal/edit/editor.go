@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
@@ -38,6 +40,7 @@ type record struct {
 
 	found   []bool // for each field of the step
 	isInKey bool   // the message's key contains a value that the step hides
+	gauge   gauge
 }
 
 // load begins the work on message i.
@@ -111,16 +114,16 @@ func newEditor(w worker, op operation, fields []string, onMissing string) *edito
 // Process implements connectors.Middleware. A bad record stays as it was.
 func (e *editor) Process(_ context.Context, b *message.Batch) error {
 	var bad []connectors.RowError
-	sample, limit := -1, len(b.Arena)+maxGrowth
+	sample, limit, isOver := -1, len(b.Arena)+maxGrowth, false
 
 	e.spare = b.RewriteDescribed(e.spare, func(dst []byte, i int) []byte {
-		if bad != nil && e.stage.stops || len(dst) > limit {
+		if bad != nil && e.stage.stops || isOver || len(dst) > limit || e.Postpones(b, i, len(dst)) {
 			return append(dst, b.Payload(i)...)
 		}
 
-		out, err := e.editMessage(dst, b, i)
+		out, err := e.editMessage(dst, b, i, limit)
 		if err != nil {
-			bad = e.refuse(bad, i, err)
+			bad, isOver = e.refuse(bad, i, err), errors.Is(err, errOverLimit)
 			return append(out[:len(dst)], b.Payload(i)...)
 		}
 
@@ -130,11 +133,9 @@ func (e *editor) Process(_ context.Context, b *message.Batch) error {
 
 		return out
 	})
-	if cap(e.spare) > maxSpareBytes {
-		e.spare = nil
-	}
+	growth.Trim(&e.spare)
 
-	if len(b.Arena) > limit {
+	if isOver || len(b.Arena) > limit {
 		return e.growthError()
 	}
 
@@ -145,7 +146,7 @@ func (e *editor) Process(_ context.Context, b *message.Batch) error {
 	return rowsError(bad)
 }
 
-func (e *editor) editMessage(dst []byte, b *message.Batch, i int) ([]byte, error) {
+func (e *editor) editMessage(dst []byte, b *message.Batch, i, limit int) ([]byte, error) {
 	r := &e.record
 	r.plan = e.rows.planFor(b.Row(i).Table)
 
@@ -161,7 +162,11 @@ func (e *editor) editMessage(dst []byte, b *message.Batch, i int) ([]byte, error
 	}
 
 	r.isLenient = r.isLenient || changes.IsPartial(e.stage.path, b, i)
-	out, err := e.operation.apply(dst, r)
+	out, err := r.build(e.operation, dst, limit)
+	if errors.Is(err, errOverLimit) { // a bad record doesn't stop the partition, whatever its size
+		return out, cmp.Or(e.checkMissing(r), err)
+	}
+
 	if err = cmp.Or(err, e.checkMissing(r)); err != nil {
 		return out, err
 	}

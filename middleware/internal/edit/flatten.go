@@ -73,6 +73,7 @@ type flattener struct {
 	names     [][]byte // of the last result, sorted
 	nameBytes []byte
 
+	gauge      *gauge
 	limit      int  // for the length of the result
 	isOld      bool // the record has only old values, which no output stores
 	isMerged   bool // an output keeps the values of the fields that the record, or a later update of it, lacks
@@ -88,11 +89,14 @@ func (f *flattener) apply(dst []byte, r *record) (_ []byte, err error) {
 	}
 
 	start, op := len(dst), changes.OpOf(f.path, r.batch, r.index)
-	f.limit = start + len(r.payload) + maxRecordGrowth
+	f.gauge, f.limit = &r.gauge, start+len(r.payload)+maxRecordGrowth
 	f.isMerged = (op == message.OpInsert || op == message.OpUpdate) && r.plan.source.Rest == nil
 
 	if f.isOld = r.isLenient && r.batch.Row(r.index).Op == message.OpRead; !f.isOld {
 		f.names, f.nameBytes = f.names[:0], f.nameBytes[:0]
+		if r.gauge.from == 0 { // the result was measured, and dst has room for it
+			f.nameBytes = slices.Grow(f.nameBytes, cap(dst)-start)
+		}
 	}
 
 	for err == nil && members.Next() {
@@ -104,7 +108,7 @@ func (f *flattener) apply(dst []byte, r *record) (_ []byte, err error) {
 		}
 	}
 
-	if err != nil {
+	if err != nil || r.gauge.hasGaps {
 		return dst, err
 	}
 
@@ -157,8 +161,13 @@ func (f *flattener) nestedFields(value []byte, column *message.Column) (jsontext
 }
 
 func (f *flattener) appendLeaf(dst, value []byte) ([]byte, error) {
-	if len(dst) > f.limit {
+	if len(dst)+f.gauge.leftOut > f.limit {
 		return dst, errTooLarge
+	}
+
+	out := append(append(jsontext.AppendString(append(dst, ','), f.name), ':'), value...)
+	if f.gauge.leavesOut(dst, out[len(dst):]) {
+		return out[:len(dst)], nil
 	}
 
 	if !f.isOld {
@@ -166,7 +175,7 @@ func (f *flattener) appendLeaf(dst, value []byte) ([]byte, error) {
 		f.names = append(f.names, f.nameBytes[len(f.nameBytes)-len(f.name):])
 	}
 
-	return append(append(jsontext.AppendString(append(dst, ','), f.name), ':'), value...), nil
+	return out, nil
 }
 
 func (f *flattener) checkNames() error {

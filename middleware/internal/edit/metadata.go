@@ -26,7 +26,7 @@ func (m *eachMessage) Process(_ context.Context, b *message.Batch) error {
 	var bad []connectors.RowError
 	limit := len(b.Arena) + maxGrowth
 
-	for i := range b.Len() {
+	for i := 0; i < b.Len() && !m.Postpones(b, i, 0); i++ {
 		if err := m.edit(b, i); err != nil {
 			bad = m.refuse(bad, i, err)
 		}

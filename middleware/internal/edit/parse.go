@@ -167,7 +167,7 @@ type textParser struct {
 var errTextEncoding = errors.New("is not UTF-8 text (if it comes from a file, set its encoding)")
 
 func (p *textParser) apply(dst []byte, r *record) ([]byte, error) {
-	if p.From == "" {
+	if p.putter.gauge = &r.gauge; p.From == "" {
 		if err := p.parse(r.batch.Payload(r.index)); err != nil {
 			return dst, jsonfield.Error("", err.Error())
 		}

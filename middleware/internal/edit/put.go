@@ -33,6 +33,7 @@ func (t *target) touches(name string) bool {
 // putter writes values into payloads, and creates the objects around them.
 type putter struct {
 	overwrites bool
+	gauge      *gauge // may be nil
 
 	value, name, payload []byte
 }
@@ -49,7 +50,7 @@ func (p *putter) put(dst []byte, start int, to *target, value []byte) ([]byte, e
 	p.value, p.payload = value, append(p.payload[:0], dst[start:]...)
 
 	dst, err := p.appendValue(dst[:start], p.payload, to.pathIn(p.payload), 0)
-	if err != nil {
+	if p.gauge.noteTarget(to); err != nil {
 		return dst, jsonfield.Error(to.text, err.Error())
 	}
 
@@ -61,6 +62,8 @@ func (p *putter) appendValue(dst, old []byte, to path, depth int) ([]byte, error
 	switch {
 	case len(to) == 0 && old != nil && !p.overwrites:
 		return dst, errExists
+	case len(to) == 0 && p.gauge.leavesOut(dst, p.value[1:]):
+		return append(dst, '0'), nil
 	case len(to) == 0:
 		return append(dst, p.value...), nil
 	case old != nil && isNull(old) && to.hasAny():

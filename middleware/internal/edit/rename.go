@@ -139,6 +139,7 @@ type renamer struct {
 
 func (n *renamer) apply(dst []byte, r *record) ([]byte, error) {
 	clear(n.moved)
+	n.putter.gauge = &r.gauge
 
 	out, err := n.walker.apply(dst, r)
 	for k, value := range n.moved {

@@ -71,7 +71,7 @@ func (c *replaceConfig) open(w worker) connectors.Middleware {
 		switch {
 		case !isScalar:
 			return dst, errNoText
-		case len(text) >= maxMatches && len(c.pattern.FindAllIndex(text, maxMatches)) == maxMatches:
+		case len(text) >= maxMatches && countMatches(c.pattern, text) >= maxMatches:
 			return dst, errManyReplaced
 		case c.pattern.Match(text): // ReplaceAll allocates
 			text = c.pattern.ReplaceAll(text, c.template)
@@ -83,4 +83,14 @@ func (c *replaceConfig) open(w worker) connectors.Middleware {
 	}
 
 	return c.openConversion(w, conversion{appendValue: appendReplaced, result: textResult, change: altered, staysUntyped: true})
+}
+
+// countMatches needs no memory for each match, unlike FindAllIndex.
+func countMatches(pattern *regexp.Regexp, text []byte) (count int) {
+	pattern.ReplaceAllFunc(text, func([]byte) []byte {
+		count++
+		return nil
+	})
+
+	return count
 }

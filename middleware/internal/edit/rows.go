@@ -3,6 +3,7 @@ package edit
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -237,7 +238,7 @@ func (e *rowEditor) editOldRow(r *record, row message.Row) {
 	}
 
 	e.old.plan, e.old.isLenient = r.plan, true
-	if result, err := e.operation.apply(e.oldResult, &e.old); err == nil {
+	if result, err := e.old.build(e.operation, e.oldResult, math.MaxInt); err == nil {
 		e.oldResult = result
 	}
 }

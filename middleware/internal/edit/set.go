@@ -93,6 +93,7 @@ func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
 		return dst, err
 	}
 
+	s.putter.gauge = &r.gauge
 	out := append(dst, r.payload...)
 	for k := range s.sources {
 		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)

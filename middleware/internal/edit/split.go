@@ -103,7 +103,7 @@ func (w *worker) expand(b *message.Batch, spare **message.Batch, appendResults f
 
 	for i := range b.Len() {
 		first, size := out.Len(), len(out.Arena)
-		if bad != nil && w.stage.stops {
+		if bad != nil && w.stage.stops || w.Postpones(b, i, out.Bytes()+first*messageOverhead) {
 			out.AppendFrom(b, i)
 			continue
 		}

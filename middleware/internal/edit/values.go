@@ -65,6 +65,8 @@ func (e *valueEditor) visit(dst []byte, r *record, m match) ([]byte, outcome, er
 	m.record = r
 	out, err := e.appendValue(dst, m)
 	switch {
+	case err == nil && r.gauge.leavesOut(dst, out[len(dst):]):
+		return out[:len(dst)], written, nil
 	case err == nil:
 		return out, written, nil
 	case r.isLenient:

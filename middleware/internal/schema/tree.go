@@ -76,11 +76,11 @@ func (s *treeSchema) apply(dst, src []byte) ([]byte, error) {
 	}
 
 	root, _ := parseTree(src, jsontext.SkipSpace(src, 0))
-	if err := s.convertTree(s.types, root, ""); err != nil {
+	if err := s.convertTree(s.types, root, nil); err != nil {
 		return dst, err
 	}
 
-	value, err := root.schemaValue("")
+	value, err := root.schemaValue(nil)
 	if err != nil {
 		return dst, err
 	}
@@ -207,12 +207,12 @@ func (t *tree) appendJSON(dst []byte) []byte {
 func (t *tree) unquoted() []byte { return jsontext.AppendUnescaped(nil, t.raw[1:len(t.raw)-1]) }
 
 // schemaValue converts the tree for validation by the library.
-func (t *tree) schemaValue(path string) (any, error) {
+func (t *tree) schemaValue(path *place) (any, error) {
 	switch t.raw[0] {
 	case '{':
 		m := make(map[string]any, len(t.members))
 		for _, x := range t.members {
-			v, err := x.value.schemaValue(joinPath(path, x.name))
+			v, err := x.value.schemaValue(path.at(x.name))
 			if err != nil {
 				return nil, err
 			}
@@ -224,7 +224,7 @@ func (t *tree) schemaValue(path string) (any, error) {
 	case '[':
 		l := make([]any, len(t.items))
 		for i, x := range t.items {
-			v, err := x.schemaValue(joinPath(path, strconv.Itoa(i)))
+			v, err := x.schemaValue(path.at(strconv.Itoa(i)))
 			if err != nil {
 				return nil, err
 			}
@@ -242,18 +242,33 @@ func (t *tree) schemaValue(path string) (any, error) {
 	}
 
 	if problem := validation.NumberProblem(t.raw); problem != "" {
-		return nil, jsonfield.Error(path, problem)
+		return nil, jsonfield.Error(path.String(), problem)
 	}
 
 	return json.Number(t.raw), nil
 }
 
-func joinPath(path, name string) string {
-	if path == "" {
-		return name
+// place is the path of a value, or nil for the record. Only an error spells it, since each field below a long
+// name would copy that name.
+type place struct {
+	parent *place
+	name   string
+}
+
+func (p *place) at(name string) *place { return &place{p, name} }
+
+func (p *place) String() string { return string(p.appendTo(nil)) }
+
+func (p *place) appendTo(dst []byte) []byte {
+	if p == nil {
+		return dst
 	}
 
-	return path + "." + name
+	if dst = p.parent.appendTo(dst); len(dst) > 0 {
+		dst = append(dst, '.')
+	}
+
+	return append(dst, p.name...)
 }
 
 // applicableSchemas returns the schemas that always apply to a value: s, its $ref and
@@ -272,7 +287,7 @@ func applicableSchemas(s *jsonschema.Schema) []*jsonschema.Schema {
 }
 
 // convertTree applies the types and defaults of a schema to t.
-func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string) error {
+func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path *place) error {
 	all := applicableSchemas(schema)
 	for _, p := range all {
 		if err := s.coerceValue(p, t, path); err != nil {
@@ -287,11 +302,11 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 
 		text := t.unquoted()
 		if p.Enum != nil && !slices.Contains(p.Enum.Values, any(string(text))) {
-			return jsonfield.Error(path, "does not meet the schema's enum")
+			return jsonfield.Error(path.String(), "does not meet the schema's enum")
 		}
 
 		if !jsontext.Valid(text) {
-			return badContentError(path)
+			return badContentError(path.String())
 		}
 
 		*t = *first(parseTree(text, jsontext.SkipSpace(text, 0)))
@@ -311,7 +326,7 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 			for _, p := range all {
 				if next := itemSchema(p, i); next != nil {
 					t.source = nil
-					if err := s.convertTree(next, item, joinPath(path, strconv.Itoa(i))); err != nil {
+					if err := s.convertTree(next, item, path.at(strconv.Itoa(i))); err != nil {
 						return err
 					}
 				}
@@ -322,12 +337,12 @@ func (s *treeSchema) convertTree(schema *jsonschema.Schema, t *tree, path string
 	return nil
 }
 
-func (s *treeSchema) convertObject(all []*jsonschema.Schema, t *tree, path string) error {
+func (s *treeSchema) convertObject(all []*jsonschema.Schema, t *tree, path *place) error {
 	for _, p := range all {
 		for i, m := range t.members {
 			_, declared := p.Properties[m.name]
 			if declared = declared || slices.Contains(p.Required, m.name); declared && slices.ContainsFunc(t.members[:i], func(x member) bool { return x.name == m.name }) {
-				return jsonfield.Error(joinPath(path, m.name), "appears twice")
+				return jsonfield.Error(path.at(m.name).String(), "appears twice")
 			}
 		}
 
@@ -339,7 +354,7 @@ func (s *treeSchema) convertObject(all []*jsonschema.Schema, t *tree, path strin
 				}
 
 				value := &tree{}
-				if err := value.setDefault(p.Properties[name], joinPath(path, name)); err != nil {
+				if err := value.setDefault(p.Properties[name], path.at(name)); err != nil {
 					return err
 				}
 
@@ -349,7 +364,7 @@ func (s *treeSchema) convertObject(all []*jsonschema.Schema, t *tree, path strin
 
 		for _, m := range t.members {
 			for _, next := range memberSchemas(p, m.name) {
-				if err := s.convertTree(next, m.value, joinPath(path, m.name)); err != nil {
+				if err := s.convertTree(next, m.value, path.at(m.name)); err != nil {
 					return err
 				}
 			}
@@ -405,7 +420,7 @@ func holdsJSON(p *jsonschema.Schema) bool {
 
 // coerceValue converts t to a type that p allows, if no information is lost. Validation
 // reports the values that it cannot convert.
-func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) error {
+func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path *place) error {
 	var want jsonTypes
 	if p.Types != nil {
 		for _, name := range p.Types.ToStrings() {
@@ -415,7 +430,7 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 
 	if s.options.EmptyAsNull && string(t.raw) == `""` {
 		if t.raw = []byte("null"); !want.allows(kindNull) && (p.Default == nil || !s.options.Defaults) {
-			return emptyStringError(path)
+			return emptyStringError(path.String())
 		}
 	}
 
@@ -435,21 +450,21 @@ func (s *treeSchema) coerceValue(p *jsonschema.Schema, t *tree, path string) err
 	case s.options.Coerce && want&kindString != 0 && have&kindNumber != 0:
 		t.raw = append(jsontext.AppendNumber([]byte{'"'}, t.raw), '"')
 	case have&kindNumber != 0:
-		return wrongTypeError(path, t.raw, want) // 1.0 is an integer to the library
+		return wrongTypeError(path.String(), t.raw, want) // 1.0 is an integer to the library
 	}
 
 	if holdsJSON(p) && !want.allows(kindOfValue(t.raw)) {
-		return wrongTypeError(path, t.raw, want) // the final schema describes the decoded content
+		return wrongTypeError(path.String(), t.raw, want) // the final schema describes the decoded content
 	}
 
 	return nil
 }
 
 // setDefault sets t to the default of its schema.
-func (t *tree) setDefault(p *jsonschema.Schema, path string) error {
+func (t *tree) setDefault(p *jsonschema.Schema, path *place) error {
 	text, err := json.Marshal(*p.Default)
 	if err != nil {
-		return jsonfield.Error(path, "has a default that is not valid JSON")
+		return jsonfield.Error(path.String(), "has a default that is not valid JSON")
 	}
 
 	*t = *first(parseTree(text, 0))

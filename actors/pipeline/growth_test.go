@@ -1,0 +1,111 @@
+package pipeline
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/message"
+)
+
+// grower pretends that some records fill a portion. It marks each message that it processes, and refuses one record.
+type grower struct {
+	growth.Meter
+	name    string
+	records int
+	refuses int64
+}
+
+func (g *grower) Process(_ context.Context, b *message.Batch) error {
+	var bad connectors.RowsError
+	for i := 0; i < b.Len() && !g.Postpones(b, i, i/g.records*2*growth.PortionBytes); i++ {
+		if _, isMarked := b.Meta(i, g.name); isMarked || b.Msg(i).Ordinal == g.refuses {
+			bad.Add(i, errors.New("bad"))
+		}
+
+		b.PutMeta(i, g.name, nil)
+	}
+
+	return bad.AsError()
+}
+
+func (*grower) Close() error { return nil }
+
+// afterGrowers takes some time, and checks that each message has passed the growers, in a small portion.
+func afterGrowers(t *testing.T, most int, names ...string) each {
+	return each{func(ctx context.Context, b *message.Batch) error {
+		for i := range b.Len() {
+			for _, name := range names {
+				if _, isMarked := b.Meta(i, name); !isMarked || i == most {
+					t.Errorf("record %d is number %d of its portion, and has passed %s: %t", b.Msg(i).Ordinal, i, name, isMarked)
+				}
+			}
+		}
+
+		return wait.Sleep(ctx, 100*time.Millisecond)
+	}}
+}
+
+// Hazard: a portion commits a position that passes the postponed messages, or dead letters that aren't written yet.
+func TestAGrowingBatchPassesInPortionsWhenRunsAreKilled(t *testing.T) {
+	t.Parallel()
+
+	for _, kind := range []string{tx, part, state} {
+		for seed := range uint64(20) {
+			bubbleOf(t, func(t *testing.T, w *world) {
+				const total = 60
+				random, letters := rand.New(rand.NewPCG(seed, 0)), &dlqWriter{}
+				w.spec.CheckpointInterval, w.spec.Roll.Records = 150*time.Millisecond, 7
+
+				for runs, err := 0, context.Canceled; err != nil; runs++ {
+					if runs > 500 {
+						t.Fatalf("%s, seed %d: %v", kind, seed, err)
+					}
+
+					l, size := w.claim(kind), 1+random.IntN(4)
+					l.dlq(letters)
+					l.cfg.Middlewares = [][]connectors.Middleware{{
+						filter{func(n int64) bool { return n != 3 }}, refusing(func(n int64) bool { return n%20 == 5 }),
+						&grower{name: "a", records: size, refuses: 30}, &grower{name: "b", records: 2, refuses: 31}, afterGrowers(t, min(size, 2), "a", "b"),
+					}}
+
+					ctx, kill := context.WithTimeout(t.Context(), time.Duration(random.IntN(3000))*time.Millisecond+time.Microsecond)
+					_, err = l.run(ctx, reads(l.from(), total, 25))
+
+					kill()
+				}
+
+				w.once(total, 3, 5, 25, 30, 31, 45)
+				if got := letters.letters; !sameSet(got, "5", "25", "30", "31", "45") {
+					t.Errorf("%s, seed %d: dead letters %v", kind, seed, got)
+				}
+			})
+		}
+	}
+}
+
+func TestAGrowingBatchStopsAtABadRecordAndCountsEachMessageOnce(t *testing.T) {
+	t.Parallel()
+
+	bubbleOf(t, func(t *testing.T, w *world) {
+		l, count := w.claim(tx), &StepCount{}
+		l.cfg.Counts.Middlewares = []*StepCount{count}
+		l.cfg.Middlewares = [][]connectors.Middleware{{&grower{name: "a", records: 3, refuses: 7}, afterGrowers(t, 3, "a")}}
+
+		counters, err := l.run(t.Context(), reads(0, 20, 100))
+		if connectors.Classify(err) != connectors.ClassData || counters.Written != 7 || counters.Returned != 13 {
+			t.Errorf("got %+v, %v", counters, err)
+		}
+
+		if count.In.Load() != 20 || count.Out.Load() != 7 {
+			t.Errorf("the step counts %d in and %d out", count.In.Load(), count.Out.Load())
+		}
+
+		w.once(7)
+	})
+}
