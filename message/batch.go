@@ -78,7 +78,7 @@ type Batch struct {
 
 	lease Lease
 	pool  Pool // zero if it has none
-	// hasRoom means that AwaitRoom has let the batch pass.
+	// hasRoom means that TryRoom has let the batch pass.
 	hasRoom bool
 }
 

@@ -10,7 +10,7 @@ import (
 // slow down. It never waits, since later batches of the same run may hold the rest. The pipeline calls it after
 // each read and each middleware.
 func (b *Batch) ChargeGrowth() {
-	budget := cmp.Or(b.lease.budget, b.pool.budget)
+	budget := b.budget()
 	missing := b.chargedBytes() - b.lease.size
 	if budget == nil || missing <= 0 {
 		return
@@ -33,20 +33,30 @@ func (b *Batch) chargedBytes() int64 {
 
 // ChargeCopy counts b, which has copies of the messages of original, as growth of that batch. Connectors don't need it.
 func (b *Batch) ChargeCopy(original *Batch) {
-	if budget := cmp.Or(original.lease.budget, original.pool.budget); budget != nil {
+	if budget := original.budget(); budget != nil {
 		b.lease.Release()
 		b.lease.budget, b.hasRoom = budget, original.hasRoom
 		b.ChargeGrowth()
 	}
 }
 
-// AwaitRoom waits while the growth of earlier batches of the route has overspent the budget. The pipeline calls it
-// once for each batch, in their order, before anything may let it grow. Connectors must not call it.
+// TryRoom reports whether the batch may grow now. It may not while the growth of earlier batches of its route has
+// overspent the budget. The pipeline asks for each batch, in their order. Connectors must not call it.
+func (b *Batch) TryRoom() bool {
+	budget := b.budget()
+	b.hasRoom = budget == nil || budget.ledger.HasRoom(budget.holder)
+
+	return b.hasRoom
+}
+
+// AwaitRoom waits until it is worth calling TryRoom again.
 func (b *Batch) AwaitRoom(ctx context.Context) error {
-	budget := cmp.Or(b.lease.budget, b.pool.budget)
-	if b.hasRoom = true; budget == nil {
-		return nil
+	if budget := b.budget(); budget != nil {
+		return budget.ledger.AwaitRoom(ctx, budget.holder)
 	}
 
-	return budget.ledger.AwaitRoom(ctx, budget.holder)
+	return nil
 }
+
+// budget returns nil if the batch has none.
+func (b *Batch) budget() *Budget { return cmp.Or(b.lease.budget, b.pool.budget) }

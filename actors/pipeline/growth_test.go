@@ -69,10 +69,12 @@ func TestAGrowingBatchPassesInPortionsWhenRunsAreKilled(t *testing.T) {
 
 					l, size := w.claim(kind), 1+random.IntN(4)
 					l.dlq(letters)
-					l.cfg.Middlewares = [][]connectors.Middleware{{
-						filter{func(n int64) bool { return n != 3 }}, refusing(func(n int64) bool { return n%20 == 5 }),
-						&grower{name: "a", records: size, refuses: 30}, &grower{name: "b", records: 2, refuses: 31}, afterGrowers(t, min(size, 2), "a", "b"),
-					}}
+					for range 1 + seed%3 { // workers
+						l.cfg.Middlewares = append(l.cfg.Middlewares, []connectors.Middleware{
+							filter{func(n int64) bool { return n != 3 }}, refusing(func(n int64) bool { return n%20 == 5 }),
+							&grower{name: "a", records: size, refuses: 30}, &grower{name: "b", records: 2, refuses: 31}, afterGrowers(t, min(size, 2), "a", "b"),
+						})
+					}
 
 					ctx, kill := context.WithTimeout(t.Context(), time.Duration(random.IntN(3000))*time.Millisecond+time.Microsecond)
 					_, err = l.run(ctx, reads(l.from(), total, 25))

@@ -43,7 +43,7 @@ func (r *refuser) passPortions(ctx context.Context, chain []connectors.Middlewar
 
 // passPortion runs a portion of it through the middlewares from chain[from] on, and passes it on.
 func (r *refuser) passPortion(ctx context.Context, chain []connectors.Middleware, from int, it *item, portion item, pass passOn) error {
-	err := r.runChain(ctx, chain, from, &portion, pass)
+	err := r.runChain(ctx, chain, from, &portion, pass, heldTurn{})
 	if err == nil {
 		err, portion = pass(portion), item{}
 	}
@@ -116,6 +116,7 @@ func (it *item) divide(part *message.Batch, cut growth.Cut) item {
 		return isPassed
 	})
 
+	part.ChargeCopy(batch)
 	part.From, part.End, part.Positions, part.Limit = batch.From, cut.End, batch.Positions, batch.Limit
 	part.Read, part.Dropped = part.Len()+len(portion.letters), len(portion.letters)
 	batch.From, batch.Read, batch.Dropped = part.End, batch.Read-part.Read, batch.Dropped-part.Dropped

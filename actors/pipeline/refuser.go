@@ -61,12 +61,31 @@ type refusedCaller interface {
 // If a middleware sets a pace or makes the batch much larger, pass gets the portions before the last one,
 // unless it is nil. The item may then have another batch, or none if pass has failed.
 func (r *refuser) runMiddlewares(ctx context.Context, chain []connectors.Middleware, it *item, pass passOn) error {
-	return r.runChain(ctx, chain, 0, it, pass)
+	return r.runChain(ctx, chain, 0, it, pass, heldTurn{})
 }
 
-// runChain is runMiddlewares from the middleware chain[from] on.
-func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, from int, it *item, pass passOn) (stop error) {
-	var turn heldTurn
+// awaitRoom lets a batch that was read wait while earlier ones have grown beyond --memory. It looks when the batch
+// has its turn for the first step, since the batches of all partitions would otherwise pass before any has grown.
+// It never waits with the turn.
+func (r *refuser) awaitRoom(ctx context.Context, chain []connectors.Middleware, batch *message.Batch) (turn heldTurn, err error) {
+	for {
+		if len(chain) > 0 && r.aside == nil { // an Aside calls the coordinator before the first step
+			turn.takeFor(ctx, chain[0])
+		}
+
+		if batch.TryRoom() {
+			return turn, nil
+		}
+
+		turn.release()
+		if err := batch.AwaitRoom(ctx); err != nil {
+			return turn, err
+		}
+	}
+}
+
+// runChain is runMiddlewares from the middleware chain[from] on. It releases the turn, which may be empty.
+func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, from int, it *item, pass passOn, turn heldTurn) (stop error) {
 	defer turn.release()
 
 	for i := from; i < len(chain); i++ {

@@ -19,7 +19,10 @@ type sequencer struct {
 	// queue has the items that were read and not passed on, in their order.
 	queue    []*queuedItem
 	finished chan *queuedItem // nil until the first goroutine starts
-	unused   *queuedItem      // saves an allocation, since a batch may have just one message
+	// lastAdmitted is the admitted of the last batch that a goroutine has got.
+	lastAdmitted chan struct{}
+	pass         passOn      // to the writer
+	unused       *queuedItem // saves an allocation, since a batch may have just one message
 }
 
 // queuedItem is an item in the sequencer's queue. Until isDone, its worker owns it.
@@ -29,6 +32,10 @@ type queuedItem struct {
 	inSteps   time.Duration
 	err       error // of runMiddlewares
 	processed bool  // false if the worker panicked, which loses the batch
+
+	// The channels are nil unless the batch has a goroutine. admitted is closed when it has room to grow, or gives up,
+	// and mayPass when all earlier items are passed on.
+	admitted, mayPass chan struct{}
 
 	isDone bool
 	// firstAt is when it was both done and the first of the queue.
@@ -42,6 +49,7 @@ func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<
 	working, stop := s.run.stopOnDrain(ctx)
 	defer s.returnQueued()
 	defer stop()
+	s.pass = func(portion item) error { return s.run.sendItem(ctx, out, portion) }
 
 	for in != nil || len(s.queue) > 0 {
 		var admitted <-chan item
@@ -70,6 +78,10 @@ func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<
 			s.finish(queued)
 		case ready <- next:
 			first := s.pop()
+			if len(s.queue) > 0 && s.queue[0].mayPass != nil {
+				close(s.queue[0].mayPass)
+			}
+
 			if first.item.batch != nil {
 				s.workers.adapt(working, first.inSteps, time.Since(first.firstAt), len(in) > 0)
 			}
@@ -102,7 +114,7 @@ func (s *sequencer) begin(ctx context.Context, it item) {
 	chain := s.workers.chains[queued.worker].steps
 	if s.workers.width == 1 { // a goroutine would cost more than cheap steps do
 		defer s.finish(queued)
-		s.process(ctx, chain, queued)
+		s.process(ctx, chain, queued, s.pass)
 
 		return
 	}
@@ -111,18 +123,52 @@ func (s *sequencer) begin(ctx context.Context, it item) {
 		s.finished = make(chan *queuedItem)
 	}
 
+	before := s.lastAdmitted
+	queued.admitted, queued.mayPass = make(chan struct{}), make(chan struct{})
+	if s.lastAdmitted = queued.admitted; len(s.queue) == 1 {
+		close(queued.mayPass)
+	}
+
 	s.group.Go(s.run.recoverPanic(func() error {
 		defer func() { s.finished <- queued }()
-		s.process(ctx, chain, queued)
+
+		// A batch that has grown must not wait in the queue for one that waits for its memory.
+		if before != nil {
+			select {
+			case <-before:
+			case <-ctx.Done():
+			}
+		}
+
+		s.process(ctx, chain, queued, func(portion item) error { return s.passInOrder(ctx, queued, portion) })
 
 		return nil
 	}))
 }
 
-func (s *sequencer) process(ctx context.Context, chain []connectors.Middleware, queued *queuedItem) {
+func (s *sequencer) process(ctx context.Context, chain []connectors.Middleware, queued *queuedItem, pass passOn) {
+	turn, err := s.run.out.awaitRoom(ctx, chain, queued.item.batch)
+	if queued.admitted != nil {
+		close(queued.admitted)
+	}
+
 	began := time.Now()
-	queued.err = s.run.out.runMiddlewares(ctx, chain, &queued.item, nil)
-	queued.inSteps, queued.processed = time.Since(began), true
+	if err == nil {
+		err = s.run.out.runChain(ctx, chain, 0, &queued.item, pass, turn)
+	}
+
+	queued.err, queued.inSteps, queued.processed = err, time.Since(began), true
+}
+
+// passInOrder passes a portion of a batch on, once all earlier batches are.
+func (s *sequencer) passInOrder(ctx context.Context, queued *queuedItem, portion item) error {
+	select {
+	case <-queued.mayPass:
+		return s.pass(portion)
+	case <-ctx.Done():
+		s.run.Stats.returnBatch(portion.batch)
+		return ctx.Err()
+	}
 }
 
 func (s *sequencer) finish(queued *queuedItem) {

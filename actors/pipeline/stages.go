@@ -43,8 +43,9 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 
 		var after error
 		if it.batch != nil {
-			if after = it.batch.AwaitRoom(working); after == nil {
-				after = r.out.runMiddlewares(working, chain, &it, pass)
+			var turn heldTurn
+			if turn, after = r.out.awaitRoom(working, chain, it.batch); after == nil {
+				after = r.out.runChain(working, chain, 0, &it, pass, turn)
 			}
 
 			if after != nil && working.Err() != nil {

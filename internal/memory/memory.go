@@ -166,6 +166,9 @@ func (l *Ledger) AwaitRoom(ctx context.Context, holder string) error {
 	}
 }
 
+// HasRoom reports whether AwaitRoom would return at once.
+func (l *Ledger) HasRoom(holder string) bool { return l.roomOf(holder) == nil }
+
 // roomOf returns what to wait for, or nil.
 func (l *Ledger) roomOf(holder string) <-chan struct{} {
 	l.mu.Lock()
