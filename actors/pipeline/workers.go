@@ -66,7 +66,7 @@ func (p *workerPool) admits(queued int) bool {
 		return queued <= p.width
 	}
 
-	return queued < 2*p.width-1
+	return queued < 3*p.width-2
 }
 
 // take returns the first idle chain, so that the last ones stay idle if they aren't needed.
@@ -84,13 +84,14 @@ func (p *workerPool) put(worker int) {
 }
 
 // adapt changes the width after a batch, which took inSteps and then waited for the writer.
-// Another worker helps only if the steps are the bottleneck, and the route can get another CPU.
+// Another worker helps only if the steps are the bottleneck, and the route can get another CPU. One worker
+// may wait for a turn, since the route would otherwise lose a CPU to its neighbors after each batch.
 func (p *workerPool) adapt(ctx context.Context, inSteps, forWriter time.Duration, isBatchWaiting bool) {
 	switch {
 	case p.share == nil:
-	case inSteps < costlyBatch || forWriter > inSteps || p.share.IsCrowded():
+	case inSteps < costlyBatch || forWriter > inSteps || p.share.Waiting() > 1:
 		p.width = max(p.width-1, 1)
-	case isBatchWaiting && p.width < p.share.CPUs() && (p.width < len(p.chains) || p.addWorker(ctx)):
+	case isBatchWaiting && p.share.Waiting() == 0 && p.width < p.share.CPUs() && (p.width < len(p.chains) || p.addWorker(ctx)):
 		p.width++
 	}
 }

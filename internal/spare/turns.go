@@ -39,12 +39,12 @@ func (t *Turns) NewShare() *Share { return &Share{turns: t} }
 // CPUs returns how many turns the route can hold at best.
 func (s *Share) CPUs() int { return s.turns.cpus() }
 
-// IsCrowded reports whether a worker of the route waits for a turn. Another one would only wait too.
-func (s *Share) IsCrowded() bool {
+// Waiting returns how many workers of the route wait for a turn.
+func (s *Share) Waiting() int {
 	s.turns.mu.Lock()
 	defer s.turns.mu.Unlock()
 
-	return len(s.waiters) > 0
+	return len(s.waiters)
 }
 
 // Take waits for a turn. When ctx ends, it takes one out of order, so that turns never delay a drain.
@@ -107,7 +107,13 @@ func (s *Share) passOn() (isPassed bool) {
 
 	s.held--
 	t.held--
-	if s.held == 0 && len(s.waiters) > 0 {
+	if s.held == 0 {
+		// A route with one worker is often back at once, and would then share its CPU for a whole batch of
+		// another route. Each waiting route holds a turn, so the end of that one hands out this CPU too.
+		if len(s.waiters) == 0 {
+			return false
+		}
+
 		s.grant(0)
 		isPassed = true
 	}

@@ -73,9 +73,23 @@ func TestEachRouteKeepsOneTurnWithoutACPUToSpare(t *testing.T) {
 			b.finish()
 		}
 
-		if a.IsCrowded() || b.IsCrowded() || a.turns.held != 0 || len(a.turns.waiting) != 0 {
+		if a.Waiting() > 0 || b.Waiting() > 0 || a.turns.held != 0 || len(a.turns.waiting) != 0 {
 			t.Errorf("turns are left: %+v", a.turns)
 		}
+	})
+}
+
+func TestARouteKeepsItsCPUBetweenTwoBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		busy, single := newRoutes(2)
+		single.start(t.Context(), 1)
+		busy.start(t.Context(), 16)
+
+		single.finish()
+		busy.expect(t, 1)
+
+		busy.finish()
+		busy.expect(t, 2)
 	})
 }
 
@@ -108,12 +122,12 @@ func TestAStoppedWorkerWaitsNoLongerAndStillCounts(t *testing.T) {
 		route.expect(t, 3)
 
 		route.finish()
-		if route.expect(t, 2); !route.IsCrowded() {
+		if route.expect(t, 2); route.Waiting() != 1 {
 			t.Error("a worker has got a turn while all were taken")
 		}
 
 		route.finish()
-		if route.expect(t, 2); route.IsCrowded() {
+		if route.expect(t, 2); route.Waiting() > 0 {
 			t.Error("a worker still waits")
 		}
 	})
