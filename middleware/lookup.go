@@ -82,6 +82,7 @@ func (*LookupConfig) Summary() string {
 		"If a segment is missing or empty, no request is sent, and the answer is `null`. A value such as `../settings` makes the record bad.\n\n" +
 		"With `cache`, records with the same key share one request, also within a batch. Errors are never cached. Each node has its own cache, which starts empty. " +
 		"A lookup that may write, such as a POST, can't have one.\n\n" +
+		"The answers for a whole batch are in memory at once. If they are large, use a smaller `batch_size`.\n\n" +
 		"If the service is down, overloaded or refuses the credentials, the route waits and tries again. It never skips a message for that. If the service refuses a single message, the route's `on_error` applies."
 }
 

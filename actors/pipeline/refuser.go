@@ -135,7 +135,7 @@ func processPortion(ctx context.Context, middleware connectors.Middleware, batch
 
 	err := middleware.Process(ctx, batch)
 	if int64(len(batch.Arena)) >= maxBatchBytes {
-		err = connectors.Permanent(fmt.Errorf("a step made more than %d GiB of one batch", maxBatchBytes>>30), "a smaller batch_size")
+		err = connectors.Permanent(fmt.Errorf("a step made more than %d GiB of one batch", maxBatchBytes>>30), "use a smaller batch_size")
 	}
 
 	batch.ChargeGrowth()

@@ -88,7 +88,11 @@ var constants = map[string][]string{
 	"a line of logfmt": {"middleware/internal/textparse/logfmt.go:maxKeys"},
 	"names":            {"internal/folders/namer.go:maxNameBytes", "internal/folders/namer.go:maxPathBytes", "checkpoint/once/entry.go:MaxKeyBytes"},
 
-	"a batch":                            {"middleware/compression.go:maxBatchBytes", "middleware/internal/edit/edit.go:maxGrowth"},
+	"[a batch that can't be divided](#steps-that-make-records-larger)": {
+		"middleware/compression.go:maxBatchBytes",
+		"middleware/internal/edit/edit.go:maxGrowth",
+		"actors/pipeline/refuser.go:maxBatchBytes",
+	},
 	"a Parquet schema":                   {"internal/typed/parquetread/schema.go:maxDepth", "internal/typed/parquetread/types.go:maxDecimalDigits"},
 	"Parquet or Avro in a pipe or `.gz`": {"connectors/internal/records/typed_unpack.go:maxUnpackedBytes"},
 	"the window of a zstd file":          {"internal/codec/reader.go:MaxWindow"},
@@ -100,8 +104,9 @@ var constants = map[string][]string{
 	"an API as input":   {"connectors/httpbulk/connection.go:maxAnswerBytes", "connectors/httpbulk/source.go:maxCursorBytes"},
 	"a schema registry": {"middleware/internal/registry/client.go:maxReferences", "middleware/internal/registry/client.go:maxRegistered"},
 
-	"versions of a route":    {"cluster/catalog/versions.go:MaxVersions", "cluster/catalog/versions.go:maxVersionBytes"},
-	"workers of a partition": {"connectors/registry.go:maxWorkers"},
+	"versions of a route":         {"cluster/catalog/versions.go:MaxVersions", "cluster/catalog/versions.go:maxVersionBytes"},
+	"workers of a partition":      {"connectors/registry.go:maxWorkers"},
+	"growth of a batch in a step": {"internal/growth/growth.go:PortionBytes"},
 	"nested columns": {
 		"connectors/format/csv_encoder.go:maxFlatten",
 		"internal/typed/fields/values.go:MaxNestedDepth",
