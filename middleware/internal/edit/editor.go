@@ -163,7 +163,7 @@ func (e *editor) editMessage(dst []byte, b *message.Batch, i, limit int) ([]byte
 
 	r.isLenient = r.isLenient || changes.IsPartial(e.stage.path, b, i)
 	out, err := r.build(e.operation, dst, limit)
-	if errors.Is(err, errOverLimit) { // a bad record doesn't stop the partition, whatever its size
+	if err != nil && errors.Is(err, errOverLimit) { // a bad record doesn't stop the partition, whatever its size
 		return out, cmp.Or(e.checkMissing(r), err)
 	}
 

@@ -94,7 +94,7 @@ func (f *flattener) apply(dst []byte, r *record) (_ []byte, err error) {
 
 	if f.isOld = r.isLenient && r.batch.Row(r.index).Op == message.OpRead; !f.isOld {
 		f.names, f.nameBytes = f.names[:0], f.nameBytes[:0]
-		if r.gauge.from == 0 { // the result was measured, and dst has room for it
+		if r.gauge.from == never { // the result was measured, and dst has room for it
 			f.nameBytes = slices.Grow(f.nameBytes, cap(dst)-start)
 		}
 	}

@@ -3,6 +3,7 @@ package edit
 import (
 	"bytes"
 	"errors"
+	"math"
 	"slices"
 )
 
@@ -10,9 +11,9 @@ import (
 // list, or a long name above many fields, can make gigabytes of a small record.
 //
 // Once a result is large, an operation leaves out the pieces that it repeats, and the gauge counts them.
-// The operation still finds all its errors. The zero gauge leaves out nothing.
+// The operation still finds all its errors.
 type gauge struct {
-	from  int // the length of dst from which pieces are left out, or 0
+	from  int // the length of dst from which pieces are left out, or never
 	limit int // more left out than this is never built
 
 	hasGaps           bool
@@ -21,13 +22,15 @@ type gauge struct {
 	isVoid            bool      // the operation has needed such a value
 }
 
+const never = math.MaxInt
+
 // leavesOut counts a piece, unless it is to be appended to dst. g may be nil.
 func (g *gauge) leavesOut(dst, piece []byte) bool {
-	if g == nil || g.from == 0 || !g.hasGaps && len(dst) < g.from {
-		return false
-	}
+	return g != nil && len(dst) >= g.from && g.count(piece)
+}
 
-	if g.hasGaps = true; !g.isOver() {
+func (g *gauge) count(piece []byte) bool {
+	if g.from, g.hasGaps = 0, true; !g.isOver() {
 		g.leftOut += len(piece)
 		g.lineEnds += bytes.Count(piece, []byte{'\n'}) + bytes.Count(piece, []byte{'\r'})
 	}
@@ -42,12 +45,18 @@ var errOverLimit = errors.New("the result is larger than its limit")
 // build applies an operation. It measures a large result first, and returns errOverLimit if that is certain to have more
 // than limit bytes. Otherwise it allocates the result at once.
 func (r *record) build(op operation, dst []byte, limit int) ([]byte, error) {
-	g := &r.gauge
-	*g = gauge{from: len(dst) + len(r.payload) + maxSpareBytes, limit: limit}
+	r.gauge.from, r.gauge.limit = len(dst)+len(r.payload)+maxSpareBytes, limit
 
 	out, err := op.apply(dst, r)
+	if !r.gauge.hasGaps {
+		return out, err
+	}
+
+	g := r.gauge
+	r.gauge = gauge{from: never}
+
 	switch {
-	case !g.hasGaps, err != nil && !g.isVoid:
+	case err != nil && !g.isVoid:
 		return out, err
 	case g.isVoid:
 	case g.isOver():
@@ -56,17 +65,19 @@ func (r *record) build(op operation, dst []byte, limit int) ([]byte, error) {
 		out = slices.Grow(out, g.leftOut+r.batch.Bytes()+r.batch.Len()) // with room for the rest of the batch
 	}
 
-	*g = gauge{}
-
 	return op.apply(out[:len(dst)], r)
 }
 
 // noteTarget must follow each put. g may be nil.
 func (g *gauge) noteTarget(to *target) {
 	if g != nil && g.hasGaps {
-		g.isVoid = g.isVoid || slices.ContainsFunc(g.hollow, to.mayReach)
-		g.hollow = append(g.hollow, to)
+		g.addHollow(to)
 	}
+}
+
+func (g *gauge) addHollow(to *target) {
+	g.isVoid = g.isVoid || slices.ContainsFunc(g.hollow, to.mayReach)
+	g.hollow = append(g.hollow, to)
 }
 
 // mayReach reports whether writing t may read or replace the values of an earlier target.
