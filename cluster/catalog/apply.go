@@ -329,6 +329,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		next.Runs = lease.Runs{}
 	}
 
+	var redivision string
 	old, err := c.decodeStored(entry, entry.Route.Spec)
 	if err != nil {
 		// It was written by a newer version of mqb.
@@ -341,10 +342,13 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		}
 	} else {
 		res.Changes, next.FormerOutput = old.positionChanges(def), old.formerOutput(def, entry.Route.FormerOutput)
+		if redivision, err = c.findRedivision(ctx, entry, old, def); err != nil {
+			return res, false, err
+		}
 	}
 
 	// The next run of such a schedule starts at the beginning anyway.
-	needsNoPosition := len(res.Changes) > 0 && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
+	needsNoPosition := (len(res.Changes) > 0 || redivision != "") && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
 	if opts.Position == PositionEarliest || !opts.since.IsZero() || needsNoPosition {
 		next.Series, res.Position = c.cfg.NewID(), "starts again at the beginning"
 		next.Rewind()
@@ -372,11 +376,11 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, err == nil, err
 	}
 
-	if err == nil && old.split != def.split {
+	if redivision != "" {
 		return res, false, &Refusal{
 			Route:  entry.Name,
-			Reason: fmt.Sprintf("its positions cannot be kept: the input had %s, and now has %s", cmp.Or(old.split, "no ranges"), cmp.Or(def.split, "no ranges")),
-			Hint:   "undo the change, or apply with --position earliest to read everything again",
+			Reason: "its positions cannot be kept: " + redivision,
+			Hint:   "undo the change, or apply again with --position earliest to read everything again; " + rereadCost,
 		}
 	}
 
@@ -384,7 +388,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, false, &Refusal{
 			Route:  entry.Name,
 			Reason: "its position may have another meaning now: " + strings.Join(res.Changes, ", "),
-			Hint:   "apply again with --position keep to continue from its position, or --position earliest to start again",
+			Hint:   "apply again with --position keep to continue from its position, or --position earliest to start again; with earliest, an output may get records twice",
 		}
 	}
 
@@ -418,7 +422,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 // record, because it has another name or is in another store.
 func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def definition) error {
 	name := entry.Name
-	const hint = "apply with --position earliest to start again"
+	const hint = "apply with --position earliest to start again; " + rereadCost
 	if old.Spec.SharedStorage != def.Spec.SharedStorage {
 		return &Refusal{Route: name, Reason: "shared_storage changes the names of its partitions", Hint: hint}
 	}

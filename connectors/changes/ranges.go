@@ -28,7 +28,7 @@ const (
 	// shareAttribute is the attribute of a partition that holds its Share as JSON.
 	shareAttribute = "share"
 
-	newRangesHint = "undo the change, or delete the route and apply it again to read all rows in new ranges"
+	newRangesHint = "undo the change, or delete the route and apply it again to read all rows in new ranges; an output without a key then gets rows twice"
 )
 
 // CheckPartitions refuses the key partitions for a source that reads changes.

@@ -151,7 +151,7 @@ func (s *source) rangeOf(partition connectors.Partition) (keys keyRange, err err
 	return keys, nil
 }
 
-const newRangesHint = "delete the route and apply it again, to read all documents in new ranges"
+const newRangesHint = "delete the route and apply it again, to read all documents in new ranges; an output without a key then gets documents twice"
 
 var errOtherCollation = connectors.Permanent(errors.New("the collection has another collation than when its ranges were chosen"), newRangesHint)
 

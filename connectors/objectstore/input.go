@@ -5,17 +5,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
 // InputConfig has the keys that only inputs use.
 type InputConfig struct {
-	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"256" doc:"Inputs: into how many partitions the objects are divided, by a hash of their keys. Partitions spread over the nodes. If you change the number, all objects are read again. With faithful_copy, the backup decides the partitions."`
+	Partitions      int           `yaml:"partitions" default:"1" min:"1" max:"256" doc:"Inputs: into how many partitions the objects are divided, by a hash of their keys. Partitions spread over the nodes. A new number needs --position earliest, which reads all objects again. With faithful_copy, the backup decides the partitions."`
 	PollingInterval time.Duration `yaml:"polling_interval_ms" min:"1ms" doc:"Inputs: the time between listings, for each 1,000 objects under the prefix. The default is 1000."`
 	MaxUpload       time.Duration `yaml:"max_upload_ms" default:"60000" min:"0ms" doc:"Inputs: how long after its modification time an object may become visible. Later ones are found too, but many of them at once stop the partition. A partition that gets more than 1,024 objects within this time reads the rest when they are older."`
 	MaxObjectBytes  route.Bytes   `yaml:"max_object_bytes" doc:"Inputs: a larger object stops its partition. By default there is no limit, because objects are streamed."`
@@ -40,6 +42,15 @@ func inputCapabilities(config any) route.SourceCapabilities {
 		NumberedPosition: true, EndsItself: true, LagInBytes: true, Timed: true, Previewable: true, Locality: config.(*Config).locality(),
 		Faithful: config.(*Config).isFaithful,
 	}
+}
+
+// Division says how an input divides its objects. The catalog keeps no position over a change of it.
+func (c *Config) Division(*route.Spec, func() []connectors.Partition) string {
+	if c.isFaithful {
+		return "the partitions of its backup"
+	}
+
+	return wording.Count(c.Partitions, "partition")
 }
 
 // fileConfig returns the settings with which "file" would read the objects.

@@ -8,9 +8,11 @@ import (
 	"io/fs"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/version"
 )
 
@@ -113,7 +115,7 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 
 // foreignError refuses the place because of what it holds.
 func (w *inventory) foreignError(holds string) error {
-	hint := "write to another directory; if the input still has the same records, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)"
+	hint := "write to another directory; if the input still has the same records in the same partitions, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)"
 	if w.claim.Spec.InputCapabilities().Consumes {
 		hint = "write to another directory, in a route with --position keep; the parts here stay valid"
 	}
@@ -178,8 +180,16 @@ func (w *inventory) adoptPlace(ctx context.Context, there, own *Manifest) error 
 		return w.wrapError("list", err)
 	}
 
+	isOtherInput := len(a.Parts) > 0
 	for key, rs := range a.Parts {
 		a.Parts[key] = mergeRanges(rs)
+		isOtherInput = isOtherInput && sourceOfKey(key) != sourceOfKey(w.key)
+	}
+
+	// Other inputs name a source for each file or topic, so a new name is no surprise there.
+	if isOtherInput && w.isChanging && w.claim.Log != nil {
+		w.claim.Log.Warn("existing parts are from another input, or one with other partitions: no record is skipped, so some may be written twice",
+			"place", w.place.String(), logging.Surprise)
 	}
 
 	if err := w.createJSON(ctx, adoptionName(own), &a); err != nil {
@@ -193,6 +203,9 @@ func (w *inventory) adoptPlace(ctx context.Context, there, own *Manifest) error 
 
 	return nil
 }
+
+// sourceOfKey removes the partition's number.
+func sourceOfKey(key string) string { return strings.TrimRight(key, "0123456789") }
 
 // mergeRanges sorts ranges and joins those that touch.
 func mergeRanges(rs [][2]int64) [][2]int64 {

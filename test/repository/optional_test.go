@@ -23,6 +23,7 @@ var otherInterfaces = []string{
 	"actors.separateLog",                                  // only Kafka keeps positions apart from the data of a transaction
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
+	"catalog.divider",    // only files and buckets are divided by their settings
 	"idle.Keeper",        // only files can be deleted under a sleeping partition
 	"parts.managedPlace", // only the built-in places have an index
 	"throttle.Pacer",     // only the limiter sets a pace

@@ -95,6 +95,10 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 			}
 		}
 
+		if l.Hidden != "" { // a copy has no --position
+			refused.Hint = strings.Replace(refused.Hint, "apply again with --position earliest", "copy with --no-resume", 1)
+		}
+
 		refused.Hint = strings.Replace(refused.Hint, "apply again with --position", "mqbctl run "+l.Name+" --position", 1)
 	}
 

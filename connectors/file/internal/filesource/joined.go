@@ -20,11 +20,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// attrJoined marks the partition that has all files of a pattern, in the order of their names.
-const attrJoined = "joined"
-
 // IsJoined reports whether a partition has several files.
-func IsJoined(p connectors.Partition) bool { return p.Attributes[attrJoined] != "" }
+func IsJoined(p connectors.Partition) bool { return p.Attributes[fileconfig.AttrJoined] != "" }
 
 // Partitions implements connectors.Source. Each file is one. But an output that is a single file takes only
 // one partition, so a route that ends reads its files one after another. So does a restore, to keep the order.
@@ -39,20 +36,14 @@ func (s *Source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 		return nil, connectors.Permanent(errors.New("file source: with faithful_copy, the files of a pattern are read once and in order, so new ones would be missed"),
 			"set exit_on_empty: true, or follow the folder with object_store and a url such as file:///srv/backup/")
 	case isRestore && len(files) > 0:
-	case len(files) < 2 || !s.joinsFiles():
+	case len(files) < 2 || s.isNested || !fileconfig.JoinsFiles(s.Spec):
 		return files, err
 	}
 
 	joined := s.NewPartition(s.glob)
-	joined.Attributes[attrJoined] = "true"
+	joined.Attributes[fileconfig.AttrJoined] = "true"
 
 	return []connectors.Partition{joined}, nil
-}
-
-// joinsFiles reports whether several files become one partition for the sake of the output.
-func (s *Source) joinsFiles() bool {
-	output, isFile := s.Spec.Output.Config.(*fileconfig.Config)
-	return isFile && output.OnePartition() && s.Spec.ExitOnEmpty && !s.isNested
 }
 
 // joinedPosition is a position in one of the files. Records are numbered through all of them.

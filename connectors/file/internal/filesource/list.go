@@ -103,7 +103,7 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 
 // needsAllFiles reports whether the files are read as a whole, to which a folder can't be added later.
 func (s *Source) needsAllFiles() bool {
-	return s.Config.ContentFormat().Faithful || s.Spec.Output.SinkCapabilities().Load || s.joinsFiles()
+	return s.Config.ContentFormat().Faithful || s.Spec.Output.SinkCapabilities().Load || !s.isNested && fileconfig.JoinsFiles(s.Spec)
 }
 
 // Warnings implements connectors.Warner. It names the folders that can't be read.

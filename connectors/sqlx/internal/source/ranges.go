@@ -66,7 +66,7 @@ func (r keyRange) checkColumns(place []string) error {
 	return connectors.Permanent(fmt.Errorf("its ranges were chosen by %s, but its rows are now sorted by %s", strings.Join(r.Columns, ", "), strings.Join(place, ", ")), newRangesHint)
 }
 
-const newRangesHint = "undo the change of the table, or delete the route and apply it again to read all rows in new ranges"
+const newRangesHint = "undo the change of the table, or delete the route and apply it again to read all rows in new ranges; an output without a key then gets rows twice"
 
 // rangePartitions returns the partitions of a table that is split, without their ranges.
 func rangePartitions(c *config.Endpoint) []connectors.Partition {
