@@ -91,6 +91,9 @@ type SourceCapabilities struct {
 	// Split names the way in which the source divides its data by looking at it, such as "4 ranges of
 	// orders by id", or is "". The source is then a connectors.Splitter. No position outlasts a change of it.
 	Split string
+	// IgnoresPartitions says why Spec.Partitions has no effect, such as "each subscriber would get all messages",
+	// or is "". A route that sets the key then gets a warning. With ResumeAtPosition, the key is always refused.
+	IgnoresPartitions string
 	// Sessions: the broker keeps messages for each partition, also after it is removed. A single
 	// partition has another session than the first of several.
 	Sessions bool

@@ -379,6 +379,9 @@ func (d *decoder) checkOutputs(spec *Spec, output *entry) {
 	source := d.sourceOf(spec)
 	if spec.Partitions > 1 && source.Resume == ResumeAtPosition {
 		d.failAt(output.line, output.col, "partitions", spec.Input.Type+" has partitions of its own", "remove the key, or move it into the input if that has such a key")
+	} else if spec.Partitions > 1 && source.IgnoresPartitions != "" {
+		d.warnAt(cmp.Or(spec.source.findEntry("partitions"), output),
+			fmt.Sprintf("has no effect on route %s, because %s (remove the key)", d.route, source.IgnoresPartitions))
 	}
 
 	names := map[string]bool{}

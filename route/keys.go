@@ -21,7 +21,7 @@ type routeKeys struct {
 	Description        string         `yaml:"description" doc:"A free-form description."`
 	Enabled            bool           `yaml:"enabled" default:"true" doc:"Set to false to stop the route and keep its definition and position."`
 	Concurrency        int            `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Messages keep their order. Routes with a delay, a limiter or a stateful middleware use one worker."`
-	Partitions         int            `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs have partitions of their own."`
+	Partitions         int            `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs refuse the key, or warn that it has no effect."`
 	BatchSize          int            `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
 	ExitOnEmpty        bool           `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`
 	Schedule           *scheduleKeys  `yaml:"schedule" scalar:"true" doc:"Read the input to its end at these times, and rest in between. A cron expression alone is short for {cron: …}."`
@@ -35,7 +35,7 @@ type routeKeys struct {
 	CheckpointInterval time.Duration  `yaml:"checkpoint_interval" alias:"checkpoint_interval_ms" default:"1s" min:"10ms" max:"1h" doc:"How often the position is committed if it is stored separately."`
 	SharedStorage      bool           `yaml:"shared_storage" default:"false" doc:"Set to true if all nodes mount the local paths of this route. Any node can then run any partition."`
 	Placement          placementKeys  `yaml:"placement" doc:"The nodes that may run the partitions of this route. The default is all nodes. A change moves partitions to nodes that match."`
-	ExistingParts      string         `yaml:"existing_parts" default:"fail" enum:"fail|skip" doc:"If another route wrote files with the same prefix. fail: refuse to start. skip: keep these files and skip the records in them."`
+	ExistingParts      string         `yaml:"existing_parts" default:"fail" enum:"fail|skip" doc:"If another route wrote files with the same prefix. fail: refuse to start. skip: keep these files and skip the records in them, if the input has the same partitions."`
 	Roll               rollKeys       `yaml:"roll" doc:"When to finish a file and start the next one. The first limit that is reached applies."`
 	OnError            OnError        `yaml:"on_error" enum:"stop|drop|dlq" doc:"What to do with a record that cannot be processed. stop: stop the partition at the record. drop: skip and count it. dlq: send it to the dlq of the output. The default is dlq if the output has one, else stop."`
 	MaxRecordBytes     Bytes          `yaml:"max_record_bytes" default:"16MiB" min:"1" max:"1GiB" doc:"Maximum size of a record. on_error applies to larger ones."`

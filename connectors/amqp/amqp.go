@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -215,7 +216,10 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	case c.Stream:
 		return route.SourceCapabilities{Resume: route.ResumeAtPosition, StableIdentity: true, NumberedPosition: true, Previewable: true, Faithful: true, Locality: route.Shared}
 	case c.SubscribeMode:
-		return route.SourceCapabilities{Windowed: true, Faithful: true, Locality: route.Shared, Why: "subscribe_mode gets only what is published while the route runs"}
+		return route.SourceCapabilities{
+			Windowed: true, Faithful: true, Locality: route.Shared, IgnoresPartitions: undivided.Subscriber,
+			Why: "subscribe_mode gets only what is published while the route runs",
+		}
 	case c.NoPersistence:
 		return route.SourceCapabilities{Windowed: true, Faithful: true, Locality: route.Shared, Why: "no_persistence: a restart of the server loses the queue"}
 	}

@@ -61,7 +61,7 @@ func sourceCapabilities(c *Config) route.SourceCapabilities {
 
 	if disk.IsPipe(c.Path) {
 		return route.SourceCapabilities{
-			EndsItself: true, LagInBytes: true, Locality: route.NodeLocal, Faithful: isBackup,
+			EndsItself: true, LagInBytes: true, Locality: route.NodeLocal, Faithful: isBackup, IgnoresPartitions: "a pipe has one reader",
 			Why: "a pipe is read once, so records that a crash loses cannot be read again",
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/route"
 )
@@ -328,15 +329,15 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	switch {
 	case c.ServerMode:
 		return route.SourceCapabilities{
-			Resume: route.ResumeByRedelivery, Callers: true, Locality: route.EveryNode,
+			Resume: route.ResumeByRedelivery, Callers: true, Locality: route.EveryNode, IgnoresPartitions: undivided.Listener,
 			Why:       "only clients can send a message again",
 			Condition: "clients send a message again if they get no answer, or an error",
 		}
 	case c.callsMethod():
-		return route.SourceCapabilities{Locality: route.Shared, Why: "a method has no acknowledgements and no position to resume at"}
+		return route.SourceCapabilities{Locality: route.Shared, IgnoresPartitions: undivided.Subscriber, Why: "a method has no acknowledgements and no position to resume at"}
 	}
 
-	return route.SourceCapabilities{Locality: route.Shared, Why: "the server keeps nothing for a subscriber that is away"}
+	return route.SourceCapabilities{Locality: route.Shared, IgnoresPartitions: undivided.Subscriber, Why: "the server keeps nothing for a subscriber that is away"}
 }
 
 func sinkCapabilities(config any) route.SinkCapabilities {

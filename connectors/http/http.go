@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/httplogin"
@@ -206,7 +207,7 @@ func Type() connectors.Type {
 			Outputs: []route.Example{{YAML: `http: {url: "https://h/orders"}`}},
 			Source: func(config any) route.SourceCapabilities {
 				c := route.SourceCapabilities{
-					Resume: route.ResumeByRedelivery, Callers: true, Locality: route.EveryNode,
+					Resume: route.ResumeByRedelivery, Callers: true, Locality: route.EveryNode, IgnoresPartitions: undivided.Listener,
 					Why:       "only clients can send a request again",
 					Condition: "clients send a request again if they get no answer, or 503",
 				}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
 	"github.com/mqbridge/mqb/route"
 )
@@ -190,7 +191,10 @@ func Type() connectors.Type {
 
 func sourceCapabilities(config any) route.SourceCapabilities {
 	if config.(*Config).Topic != "" {
-		return route.SourceCapabilities{Windowed: true, Faithful: true, Locality: route.Shared, Why: "a topic has only what is published while the route runs"}
+		return route.SourceCapabilities{
+			Windowed: true, Faithful: true, Locality: route.Shared, IgnoresPartitions: undivided.Subscriber,
+			Why: "a topic has only what is published while the route runs",
+		}
 	}
 
 	return route.SourceCapabilities{

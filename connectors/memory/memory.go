@@ -98,7 +98,7 @@ func Type() connectors.Type {
 					resume = route.ResumeByRedelivery
 				}
 
-				return route.SourceCapabilities{Resume: resume, EndsItself: true, Locality: route.EveryNode, Why: why}
+				return route.SourceCapabilities{Resume: resume, EndsItself: true, Locality: route.EveryNode, IgnoresPartitions: "each node reads its own topic", Why: why}
 			},
 			Sink: func(config any) route.SinkCapabilities {
 				if config.(*Config).socketPath() != "" {

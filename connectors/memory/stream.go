@@ -99,7 +99,7 @@ func StreamType() connectors.Type {
 			Inputs:    []route.Example{{YAML: `stream_buffer: {topic: a, correlation_id: request-42}`}},
 			Outputs:   []route.Example{{YAML: `stream_buffer: {topic: b}`}},
 			Source: func(any) route.SourceCapabilities {
-				return route.SourceCapabilities{Resume: route.ResumeByRedelivery, EndsItself: true, Locality: route.EveryNode, Why: why}
+				return route.SourceCapabilities{Resume: route.ResumeByRedelivery, EndsItself: true, Locality: route.EveryNode, IgnoresPartitions: "each node reads its own stream", Why: why}
 			},
 			Sink: func(any) route.SinkCapabilities { return route.SinkCapabilities{Locality: route.EveryNode, Why: why} },
 		},

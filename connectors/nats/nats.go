@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -213,14 +214,17 @@ func sourceCapabilities(config any) route.SourceCapabilities {
 	c := config.(*Config)
 	if c.RequestReply {
 		return route.SourceCapabilities{
-			Resume: route.ResumeByRedelivery, Callers: true, Faithful: true, Locality: route.Shared,
+			Resume: route.ResumeByRedelivery, Callers: true, Faithful: true, Locality: route.Shared, IgnoresPartitions: "one subscriber answers all requests",
 			Why:       "only callers can send a request again",
 			Condition: "callers send a request again if they get no answer, or the error 503",
 		}
 	}
 
 	if c.NoJetStream {
-		return route.SourceCapabilities{Faithful: true, Locality: route.Shared, Why: "core NATS stores nothing that could be read again"}
+		return route.SourceCapabilities{
+			Faithful: true, Locality: route.Shared, IgnoresPartitions: undivided.Subscriber,
+			Why: "core NATS stores nothing that could be read again",
+		}
 	}
 
 	if c.Consumer != "" {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
 	"github.com/mqbridge/mqb/route"
 )
@@ -76,7 +77,10 @@ func Type() connectors.Type {
 				}
 
 				if config.(*Config).SubscriberMode {
-					return route.SourceCapabilities{Locality: route.Shared, Faithful: true, Why: "subscriber_mode gets only what is added while the route runs", TimeHint: timeHint}
+					return route.SourceCapabilities{
+						Locality: route.Shared, Faithful: true, IgnoresPartitions: undivided.Subscriber,
+						Why: "subscriber_mode gets only what is added while the route runs", TimeHint: timeHint,
+					}
 				}
 
 				var start string

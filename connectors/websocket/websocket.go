@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/connectors/listen"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
@@ -94,7 +95,7 @@ func Type() connectors.Type {
 			Inputs:    []route.Example{{YAML: `websocket: {url: "0.0.0.0:9000"}`}},
 			Outputs:   []route.Example{{YAML: `websocket: {url: "wss://h/events"}`}},
 			Source: func(any) route.SourceCapabilities {
-				return route.SourceCapabilities{Locality: route.EveryNode, Why: why}
+				return route.SourceCapabilities{Locality: route.EveryNode, IgnoresPartitions: undivided.Listener, Why: why}
 			},
 			Sink: func(any) route.SinkCapabilities {
 				return route.SinkCapabilities{Locality: route.Shared, Why: why, Raise: "an output that acknowledges, such as http"}

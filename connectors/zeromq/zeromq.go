@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -173,7 +174,9 @@ func Type() connectors.Type {
 				c := config.(*Config)
 				capabilities := route.SourceCapabilities{Locality: route.Shared, Callers: c.kind(route.Input) == kindRep, Why: why}
 				if c.Bind {
-					capabilities.Locality = route.EveryNode
+					capabilities.Locality, capabilities.IgnoresPartitions = route.EveryNode, undivided.Listener
+				} else if c.kind(route.Input) == kindSub {
+					capabilities.IgnoresPartitions = undivided.Subscriber
 				}
 
 				return capabilities
