@@ -32,8 +32,9 @@ type race struct {
 	title      string
 	key        string // of the targets, as SQL
 	partitions int
+	records    int
 	routes     func(target string) string
-	// add changes the table orders, and gives the routes raceRecords.
+	// add changes the table orders, and gives the routes their records.
 	add func() error
 }
 
@@ -75,7 +76,7 @@ func bucketRace(servers *program, url string) (race, error) {
 	store := harness.StartS3(servers, harness.S3Version)
 	bucket := store.NewBucket(servers)
 
-	load := race{title: "a bucket with 16 partitions", partitions: racePartitions}
+	load := race{title: "a bucket with 16 partitions", partitions: racePartitions, records: raceRecords}
 	load.routes = func(target string) string {
 		return fmt.Sprintf(`routes:
   load:
@@ -122,6 +123,10 @@ const spreadCapture = `routes:
       sqlx: {url: %[1]q, table: %[3]s, columns: auto, key: id, operation: postgres.operation, bytes: base64, on_truncate: ignore}
 `
 
+// costlierStep is three times costlyStep. One node reads the whole log, so four can be three times as fast only if
+// that is less than a tenth of the work.
+const costlierStep = `steps: [{set: {similarity: {expression: "fuzzyMatch(a, b) + fuzzyMatch(b, a) + fuzzyMatch(a + '.', b)"}}}]`
+
 // captureRace has inserts, updates and deletes, in the ratio 5 : 4 : 1.
 func (w *work) captureRace(servers *program, url string) (race, error) {
 	if err := w.startKafka(); err != nil {
@@ -131,13 +136,13 @@ func (w *work) captureRace(servers *program, url string) (race, error) {
 	// The first row makes the capture create its topic.
 	harness.PostgresExec(servers, url, "ALTER TABLE orders REPLICA IDENTITY FULL; CREATE PUBLICATION orders FOR TABLE orders; "+insertTexts(-1, 1))
 
-	load := race{title: "a capture through a topic with 16 partitions", key: "PRIMARY KEY", partitions: racePartitions + 1}
+	load := race{title: "a capture through a topic with 16 partitions", key: "PRIMARY KEY", partitions: racePartitions + 1, records: raceRecords / 3}
 	load.routes = func(target string) string {
-		return fmt.Sprintf(spreadCapture, url, w.kafka.Addr, target, racePartitions, costlyStep)
+		return fmt.Sprintf(spreadCapture, url, w.kafka.Addr, target, racePartitions, costlierStep)
 	}
 
 	load.add = func() error {
-		harness.PostgresExec(servers, url, insertTexts(0, raceRecords/2)+"; UPDATE orders SET version = 2 WHERE id % 5 > 0; DELETE FROM orders WHERE id % 5 = 1")
+		harness.PostgresExec(servers, url, insertTexts(0, load.records/2)+"; UPDATE orders SET version = 2 WHERE id % 5 > 0; DELETE FROM orders WHERE id % 5 = 1")
 		return nil
 	}
 
@@ -169,12 +174,12 @@ func (w *work) raceClusters(servers *program, name, url string, load race) error
 		return err
 	}
 
-	rates, err := awaitTargets(servers, url, targets)
+	rates, err := awaitTargets(servers, url, targets, load.records)
 	if err != nil {
 		return err
 	}
 
-	share, err := cluster.largestShare(ctx)
+	share, err := cluster.largestShare(ctx, load.records)
 	if err != nil {
 		return err
 	}
@@ -191,7 +196,7 @@ func (w *work) raceClusters(servers *program, name, url string, load race) error
 }
 
 // largestShare returns the part of the route load that the busiest node has written.
-func (c *cappedFleet) largestShare(ctx context.Context) (share float64, err error) {
+func (c *cappedFleet) largestShare(ctx context.Context, records int) (share float64, err error) {
 	counts, err := c.scrapeWritten(ctx)
 	for _, address := range c.metrics {
 		var written float64
@@ -201,14 +206,14 @@ func (c *cappedFleet) largestShare(ctx context.Context) (share float64, err erro
 			}
 		}
 
-		share = max(share, written/raceRecords)
+		share = max(share, written/float64(records))
 	}
 
 	return share, err
 }
 
 // awaitTargets returns the records per second with which each target has caught up. It then compares all rows.
-func awaitTargets(servers *program, url string, targets []string) ([]float64, error) {
+func awaitTargets(servers *program, url string, targets []string, records int) ([]float64, error) {
 	const (
 		summary     = "SELECT concat(count(*), ' rows with the versions ', sum(version)) FROM "
 		wanted      = "SELECT id, version, a, b, true FROM orders"
@@ -227,7 +232,7 @@ func awaitTargets(servers *program, url string, targets []string) ([]float64, er
 			var got string
 			for range wait.Poll(ctx, 200*time.Millisecond) {
 				if err := conn.QueryRow(ctx, summary+target).Scan(&got); err != nil || got == want {
-					rates[i] = raceRecords / time.Since(began).Seconds()
+					rates[i] = float64(records) / time.Since(began).Seconds()
 					return err
 				}
 			}
