@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/timeline"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -31,65 +32,88 @@ type Pulse struct {
 	Interval time.Duration `json:"interval,omitempty"`
 }
 
-// PulseWatch measures the age of pulses. It notes when each one arrives, so it compares no clocks of two
-// machines (invariant 7). Safe for concurrent use.
+// followTime is how long a PulseWatch follows the pulses after a question.
+const followTime = 30 * time.Second
+
+// PulseWatch measures the age of pulses. It notes when their revisions are first seen, so it compares no clocks of
+// two machines (invariant 7). Safe for concurrent use.
+//
+// If all nodes watched all pulses, the events would grow with the square of the nodes. So if the coordinator dates
+// its revisions, there is a watch only while somebody asks: rates need more exact ages than the time between two
+// keepalives. The embedded raft doesn't date them, since its watches read the node's own copy.
 type PulseWatch struct {
-	mirror *Mirror
+	coordinator Coordinator
+	keys        Keys
+	log         *slog.Logger
 
-	mu       sync.Mutex
-	arrivals map[string]pulseArrival // by key
+	answers  timeline.Keeper // nil if the coordinator isn't one
+	arrivals timeline.Timeline
+	asked    chan struct{}
 }
 
-type pulseArrival struct {
-	revision int64
-	at       time.Time
-}
-
-// NewPulseWatch returns a watch that knows no pulse until Run. log may be nil.
+// NewPulseWatch returns a watch, which needs Run. log may be nil.
 func NewPulseWatch(c Coordinator, keys Keys, log *slog.Logger) *PulseWatch {
-	return &PulseWatch{mirror: NewMirror(c, keys.Pulses(), log)}
+	answers, _ := c.(timeline.Keeper)
+	return &PulseWatch{coordinator: c, keys: keys, log: log, answers: answers, asked: make(chan struct{}, 1)}
 }
 
-// Run follows the pulses until ctx ends.
+// Run follows the pulses whenever that is necessary, until ctx ends.
 func (w *PulseWatch) Run(ctx context.Context) {
+	if w.answers == nil {
+		w.follow(ctx)
+		return
+	}
+
+	for wait.For(ctx, w.asked) == nil {
+		w.followWhileAsked(ctx)
+	}
+}
+
+func (w *PulseWatch) followWhileAsked(ctx context.Context) {
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { _ = w.mirror.Run(ctx) })
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 
-	for {
-		changed := w.mirror.Changed()
-		w.noteArrivals(w.mirror.Snapshot())
-		if wait.For(ctx, changed) != nil {
-			return
-		}
+	group.Go(func() { w.follow(ctx) })
+	unasked := time.AfterFunc(followTime, cancel)
+	defer unasked.Stop()
+	for wait.For(ctx, w.asked) == nil {
+		unasked.Reset(followTime)
 	}
 }
 
-func (w *PulseWatch) noteArrivals(pulses Snapshot) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// follow notes the arrival of pulses until ctx ends.
+func (w *PulseWatch) follow(ctx context.Context) {
+	// Without a watch, it wouldn't notice that the coordinator is restored.
+	defer w.arrivals.Rewind(0)
 
-	arrivals := make(map[string]pulseArrival, pulses.Len())
-	for kv := range pulses.All("") {
-		arrival := w.arrivals[kv.Key]
-		if arrival.revision != kv.ModRevision {
-			arrival = pulseArrival{kv.ModRevision, time.Now()}
-		}
+	var group sync.WaitGroup
+	defer group.Wait()
+	mirror := NewMirror(w.coordinator, w.keys.Pulses(), w.log)
+	changed := mirror.Changed()
+	group.Go(func() { _ = mirror.Run(ctx) })
 
-		arrivals[kv.Key] = arrival
+	for wait.For(ctx, changed) == nil {
+		changed = mirror.Changed()
+		revision := mirror.Snapshot().Revision
+		w.arrivals.Rewind(revision)
+		w.arrivals.Note(revision)
 	}
-
-	w.arrivals = arrivals
 }
 
-// Age returns the time since a pulse arrived. A pulse that is older than the watch counts from the
-// start of the watch, and one that has not arrived yet is new.
+// Age returns the time since a pulse was first seen. A pulse that is older than this process counts from its
+// start, and one that has not arrived yet is new.
 func (w *PulseWatch) Age(pulse KV) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if arrival := w.arrivals[pulse.Key]; arrival.revision == pulse.ModRevision {
-		return time.Since(arrival.at)
+	age := w.arrivals.Age(pulse.ModRevision)
+	if w.answers == nil {
+		return age
 	}
 
-	return 0
+	select {
+	case w.asked <- struct{}{}:
+	default:
+	}
+
+	return max(age, w.answers.RevisionAge(pulse.ModRevision))
 }

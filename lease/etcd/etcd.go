@@ -38,6 +38,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/timeline"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
 )
@@ -53,6 +54,7 @@ type Coordinator struct {
 	preferred atomic.Pointer[member]
 	txnSlots  chan struct{} // see maxOpenTxns
 	seen      atomic.Int64  // the highest revision that a caller has got
+	revisions timeline.Timeline
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -87,7 +89,7 @@ func Open(ctx context.Context, o Options) (*Coordinator, error) {
 	c := &Coordinator{options: o, txnSlots: make(chan struct{}, maxOpenTxns)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, endpoint := range o.Endpoints {
-		m, err := newMember(c.ctx, endpoint, &c.options)
+		m, err := newMember(c.ctx, endpoint, &c.options, &c.revisions)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("etcd: %s: %w", endpoint, err), c.Close())
 		}
@@ -274,8 +276,12 @@ func (c *Coordinator) KeepAlive(ctx context.Context, id lease.LeaseID) (time.Dur
 		return 0, c.callError("keepalive", err)
 	}
 
+	c.revisions.Note(response.GetRevision())
 	return time.Duration(response.TTL) * time.Second, nil
 }
+
+// RevisionAge returns how long ago an answer first had this revision or a later one. Keepalives and probes count too.
+func (c *Coordinator) RevisionAge(revision int64) time.Duration { return c.revisions.Age(revision) }
 
 // Revoke ends a lease.
 func (c *Coordinator) Revoke(ctx context.Context, id lease.LeaseID) error {

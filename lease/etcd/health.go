@@ -119,6 +119,7 @@ func read(key string, options ...clientv3.OpOption) call[*clientv3.GetResponse] 
 		response, err := m.client.Get(ctx, key, options...)
 		if err == nil {
 			m.health.noteRead(sent, response.Header.RaftTerm)
+			m.revisions.Note(response.Header.Revision)
 		}
 
 		return response, err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/mqbridge/mqb/internal/timeline"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -21,6 +22,8 @@ type member struct {
 	client  *clientv3.Client
 	options *Options
 	health  *health
+	// revisions is shared by all members.
+	revisions *timeline.Timeline
 
 	loginTurn chan struct{} // holds a value while a call uses login
 	login     *login        // nil before the first, and after the server has refused it
@@ -33,7 +36,7 @@ type login struct{ token string }
 type call[T any] func(context.Context, *member) (T, error)
 
 // newMember returns at once. The first call connects.
-func newMember(life context.Context, endpoint string, options *Options) (*member, error) {
+func newMember(life context.Context, endpoint string, options *Options, revisions *timeline.Timeline) (*member, error) {
 	scheme := "http://"
 	if options.TLS != nil {
 		scheme = "https://"
@@ -68,7 +71,7 @@ func newMember(life context.Context, endpoint string, options *Options) (*member
 		return nil, err
 	}
 
-	return &member{client: client, options: options, health: newHealth(life), loginTurn: make(chan struct{}, 1)}, nil
+	return &member{client: client, options: options, health: newHealth(life), revisions: revisions, loginTurn: make(chan struct{}, 1)}, nil
 }
 
 // maxLogins bounds how often one call logs in. Each change to etcd's users ends all logins.

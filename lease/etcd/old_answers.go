@@ -10,6 +10,7 @@ import (
 
 // noteRevision records a revision that a caller is about to see.
 func (c *Coordinator) noteRevision(revision int64) {
+	c.revisions.Note(revision)
 	for seen := c.seen.Load(); revision > seen && !c.seen.CompareAndSwap(seen, revision); {
 		seen = c.seen.Load()
 	}
@@ -37,6 +38,9 @@ func (c *Coordinator) readCurrent(key string, options ...clientv3.OpOption) call
 			response = (*clientv3.GetResponse)(logged.Responses[0].GetResponseRange())
 			response.Header = logged.Header
 			c.seen.CompareAndSwap(seen, response.Header.Revision) // it is lower after a restore
+			if response.Header.Revision < seen {
+				c.revisions.Rewind(response.Header.Revision)
+			}
 		}
 
 		c.noteRevision(response.Header.Revision)

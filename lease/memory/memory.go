@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/timeline"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/kv"
 )
@@ -22,7 +23,8 @@ type Options struct {
 
 // Store is the state that all its clients share.
 type Store struct {
-	kv *kv.Store
+	kv        *kv.Store
+	revisions timeline.Timeline
 
 	mu     sync.Mutex
 	leases map[lease.LeaseID]*timedLease
@@ -260,12 +262,16 @@ func (c *Client) Txn(ctx context.Context, compares []lease.Compare, ops []lease.
 	}
 
 	r, err := c.store.kv.Txn(compares, ops)
+	c.store.revisions.Note(r.Revision)
 	if err = cmp.Or(after, err); err != nil {
 		return lease.Result{}, err
 	}
 
 	return r, nil
 }
+
+// RevisionAge returns how long ago a transaction reached this revision or a later one.
+func (c *Client) RevisionAge(revision int64) time.Duration { return c.store.revisions.Age(revision) }
 
 func (c *Client) Grant(ctx context.Context, ttl time.Duration) (lease.LeaseID, error) {
 	after, err := c.startCall(ctx, "grant")
