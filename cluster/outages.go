@@ -24,7 +24,8 @@ func (n *Node) askPeers(ctx context.Context) error {
 		return errors.New("this node has no current list of the others")
 	}
 
-	group, ctx := errgroup.WithContext(ctx)
+	// One refusal doesn't cancel the other questions, since that would close their connections.
+	var group errgroup.Group
 	for kv := range nodes.All(n.keys.Nodes()) {
 		group.Go(func() error {
 			peer, err := lease.Decode[lease.Node](kv.Value)

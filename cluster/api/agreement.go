@@ -24,7 +24,11 @@ func (s *Server) getContact(*http.Request) (any, error) {
 // AskContact implements cluster.Config.AskPeer. A process that has replaced the node since may answer for it.
 func (s *Server) AskContact(ctx context.Context, node lease.Node) (lacksCoordinator bool, err error) {
 	var answer contact
-	_, err = s.getJSON(ctx, node.Address, contactPath, &answer)
+	resp, err := s.cfg.Contact(ctx, node.Address, contactPath)
+	if err == nil {
+		err = readAnswer(resp, &answer)
+	}
+
 	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Code == CodeNotFound {
 		return false, errors.New("it runs an earlier release")
 	} else if err != nil {

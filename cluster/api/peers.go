@@ -139,32 +139,33 @@ func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v an
 }
 
 func (s *Server) getJSON(ctx context.Context, address, path string, v any) (http.Header, error) {
-	do := s.cfg.Peer
-	if do == nil {
-		do = requestPeer
-	}
-
-	resp, err := do(ctx, address, path)
+	resp, err := s.cfg.Peer(ctx, address, path)
 	if err != nil {
 		return nil, err
 	}
+
+	return resp.Header, readAnswer(resp, v)
+}
+
+// readAnswer decodes and closes the answer of another node.
+func readAnswer(resp *http.Response, v any) error {
 	defer resp.Body.Close()
 
 	body, err := limit.ReadAll(resp.Body, maxPeerBytes)
 	if err != nil {
-		return nil, fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("read the answer: %w", err)
 	}
 
 	if resp.StatusCode != http.StatusOK {
 		var e Error
 		if json.Unmarshal(body, &e) != nil || e.Message == "" {
-			return nil, fmt.Errorf("answered %s", resp.Status)
+			return fmt.Errorf("answered %s", resp.Status)
 		}
 
-		return nil, &e
+		return &e
 	}
 
-	return resp.Header, json.Unmarshal(body, v)
+	return json.Unmarshal(body, v)
 }
 
 // requestPeer sends a request without TLS. It keeps no connections, since calls are rare.

@@ -100,7 +100,9 @@ type Config struct {
 	// Peer sends a GET request to another node; nil uses plain HTTP. The caller closes the
 	// body.
 	Peer func(ctx context.Context, address, path string) (*http.Response, error)
-	Log  *slog.Logger
+	// Contact is like Peer, but keeps its connections. AskContact uses it; nil uses Peer.
+	Contact func(ctx context.Context, address, path string) (*http.Response, error)
+	Log     *slog.Logger
 }
 
 // Server is the HTTP API of a node.
@@ -118,6 +120,14 @@ type Server struct {
 func New(cfg Config) *Server {
 	if cfg.Audit == nil {
 		cfg.Audit = NewAudit(cfg.Log)
+	}
+
+	if cfg.Peer == nil {
+		cfg.Peer = requestPeer
+	}
+
+	if cfg.Contact == nil {
+		cfg.Contact = cfg.Peer
 	}
 
 	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),

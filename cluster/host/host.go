@@ -57,6 +57,7 @@ type Node struct {
 	runner      partitionRunner
 	cpu         cpu.Meter
 	access      *nodeAccess  // nil if the node is alone
+	contacts    *contacts    // nil if the node is alone
 	listener    net.Listener // nil if the node is alone
 	address     string
 	service     *api.Server // nil without servers
@@ -225,6 +226,7 @@ func (n *Node) connect(ctx context.Context) error {
 		return err
 	}
 
+	n.contacts = newContacts(n.access)
 	if n.listener, err = net.Listen("tcp", c.Listen); err != nil {
 		return fmt.Errorf("listen: %w (stop the process that uses the port, or choose another port with %s)", err, c.inUserTerms("--listen"))
 	}
@@ -308,7 +310,7 @@ func (n *Node) createServers() error {
 		host, _, _ := net.SplitHostPort(n.address)
 		config.Hosts = append([]string{host}, n.access.names...)
 		config.Tokens, config.ClientCertificates = n.access.validTokens(), c.clientCertificates()
-		config.Audit, config.Peer = n.access.audit, n.access.peer
+		config.Audit, config.Peer, config.Contact = n.access.audit, n.access.peer, n.contacts.get
 		config.Lifeline = lifeline.Handler(n.ctx, config.Instance)
 		config.Console = console.Config{Node: c.Name, Cluster: c.Cluster, Version: cluster.Version, Tokens: config.Tokens, Audit: config.Audit, Log: c.Log}.Handler
 		n.rates = api.NewRateWatch(n.coordinator, n.keys)
@@ -449,6 +451,10 @@ func (n *Node) Close() error {
 		n.cancel()
 		n.running.Wait()
 		n.cpu.Close()
+		if n.contacts != nil {
+			n.contacts.close()
+		}
+
 		closing, cancel := context.WithTimeout(n.hard, closeTimeout)
 		defer cancel()
 		listen.ShutdownScope(closing, n.env.Scope)
