@@ -47,7 +47,7 @@ func (w *world) start() {
 		}
 	}
 
-	for _, name := range nodes {
+	for _, name := range w.members {
 		w.startNode(name)
 	}
 }
@@ -194,7 +194,7 @@ func (w *world) endFaults() {
 		process.mu.Unlock()
 	}
 
-	for _, name := range nodes {
+	for _, name := range w.members {
 		if w.changeCordon(name, false); w.alive[name] == nil {
 			w.startNode(name)
 		}
@@ -262,7 +262,12 @@ func (w *world) checkConverged() error {
 		}
 	}
 
-	if len(running) != len(awake)*partitions {
+	want := 0
+	for _, simRoute := range awake {
+		want += len(simRoute.logs)
+	}
+
+	if len(running) != want {
 		return fmt.Errorf("running: %v", running)
 	}
 

@@ -223,7 +223,7 @@ func (w *world) checkFlowing(length time.Duration) {
 			}
 		}
 
-		for _, name := range nodes {
+		for _, name := range w.members {
 			if err := w.alive[name].node.Ready(); err != nil {
 				w.failf("%s is not ready in an agreed outage: %v", name, err)
 			}

@@ -62,6 +62,7 @@ type world struct {
 	doomed bool // a node stays frozen for good
 	wg     sync.WaitGroup
 
+	members []string    // the nodes that run when all is well
 	budget  int64       // of each process
 	oldNode string      // runs an older release; "" for none
 	isAway  bool        // the coordinator is down, also for new nodes and the operator
@@ -158,7 +159,7 @@ func (w *world) findRoute(key string) (*simRoute, int) {
 func newEmptyWorld(tb testing.TB, seed uint64) *world {
 	world := &world{t: tb, seed: seed, rng: rand.New(rand.NewPCG(seed, 0x5eed)), began: time.Now(),
 		store: memory.NewStore(memory.Options{}), keys: lease.NewKeys(clusterName), alive: map[string]*process{}, lives: map[string]int{},
-		network: newNetwork(), budget: budgetBytes}
+		network: newNetwork(), members: nodes, budget: budgetBytes}
 	world.ledger, world.bucket, world.table = newLedger(world), newBucket(world), newTable(world)
 	world.operator = &link{Client: world.store.Client(), ledger: world.ledger}
 	return world
