@@ -80,9 +80,12 @@ metrics:
 memory: 128MiB
 # The most partitions that one pod runs, also while others are down. It only affects the limit auto.
 partitionsPerNode: 200
+# The partitions of all pods together. Each pod keeps track of them. It only affects the limit auto.
+partitionsInCluster: 0
 resources:
   requests: {cpu: 250m, memory: 192Mi}
-  # auto is memory, plus 96Mi, plus 160Ki for each partition, and at least 256Mi. If you set a size, leave as much room.
+  # auto is memory, plus 96Mi, plus 160Ki for each partition of a pod and 5.5Ki for each other one, and at least 256Mi.
+  # If you set a size, leave as much room.
   limits: {memory: auto}
 
 # How long a pod may take to hand over its partitions when it stops.

@@ -81,14 +81,17 @@ func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 func TestChartLetsTheDefaultLimitFollowMemory(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
-		"replicas=3":                             "limits: memory: 256Mi requests: cpu: 250m memory: 192Mi",
-		"partitionsPerNode=1000":                 "limits: memory: 381Mi",
-		"memory=32MiB":                           "limits: memory: 256Mi",
-		"memory=512MiB":                          "limits: memory: 640Mi",
-		"memory=1GB,resources.limits.cpu=2":      "limits: cpu: 2 memory: 1082Mi",
-		"memory=1GB,resources.limits.memory=2Gi": "limits: memory: 2Gi",
-		"memory=1GB,resources.limits=null":       "requests: cpu",
-		"resources=null":                         "{}",
+		"replicas=3":                                    "limits: memory: 256Mi requests: cpu: 250m memory: 192Mi",
+		"partitionsPerNode=1000":                        "limits: memory: 381Mi",
+		"partitionsInCluster=20000":                     "limits: memory: 362Mi",
+		"partitionsPerNode=1000,partitionsInCluster=10": "limits: memory: 381Mi",
+		"partitionsInCluster=null,replicas=100":         "limits: memory: 256Mi",
+		"memory=32MiB":                                  "limits: memory: 256Mi",
+		"memory=512MiB":                                 "limits: memory: 640Mi",
+		"memory=1GB,resources.limits.cpu=2":             "limits: cpu: 2 memory: 1082Mi",
+		"memory=1GB,resources.limits.memory=2Gi":        "limits: memory: 2Gi",
+		"memory=1GB,resources.limits=null":              "requests: cpu",
+		"resources=null":                                "{}",
 	} {
 		out, err := runHelm(t, "template", chart, "--set", values, "--show-only", "templates/statefulset.yaml")
 		must(t, err)

@@ -40,8 +40,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $resources := deepCopy (.Values.resources | default dict) -}}
 {{- if eq (toString ($resources.limits).memory) "auto" -}}
   {{- $mebibytes := divf (include "mqb.bytes" .Values.memory) 0x1p20 | ceil -}}
-  {{- /* The formula of docs/guides/scale.md. The key is missing after an upgrade from an earlier chart with --reuse-values. */ -}}
-  {{- $partitions := divf (mul (.Values.partitionsPerNode | default 200) 160) 1024 | ceil -}}
+  {{- /* The formula of docs/guides/scale.md. The keys are missing after an upgrade from an earlier chart with --reuse-values. */ -}}
+  {{- /* It doesn't use replicas, since a new limit would restart all pods when their number changes. */ -}}
+  {{- $own := .Values.partitionsPerNode | default 200 -}}
+  {{- $others := max 0 (sub (.Values.partitionsInCluster | default 0) $own) -}}
+  {{- $partitions := divf (addf (mul $own 160) (mulf $others 5.5)) 1024 | ceil -}}
   {{- $_ := set $resources.limits "memory" (printf "%dMi" (max 256 (add $mebibytes 96 $partitions))) -}}
 {{- end -}}
 {{- toYaml $resources -}}
