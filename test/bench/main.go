@@ -9,6 +9,7 @@
 //     how fast it mirrors them, compared with MirrorMaker 2
 //   - how fast it mirrors a whole Kafka cluster, and what its consumers repeat, compared with the same
 //   - how much throughput three more nodes add
+//   - what many nodes cost while they are idle and in an outage, and what each keeps of the others' partitions
 //   - how long a partition writes nothing during a failover and a drain
 //
 // The variants of a job take turns, since absolute figures depend on the load of the machine.
@@ -39,7 +40,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills, of freezes and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, age (or age-idle, age-deleted) or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, age (or age-idle, age-deleted), many-nodes, foreign-partitions or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics or nodes (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -137,7 +138,8 @@ func runBenchmarks(ctx context.Context) error {
 		failed = errors.Join(failed, w.measureScale(ctx))
 	}
 
-	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx), w.measurePartitions(ctx, installed), w.measureAge(ctx), w.measureNodes(ctx))
+	return errors.Join(failed, w.measureMoves(ctx), w.measureGrowth(ctx), w.measurePartitions(ctx, installed), w.measureAge(ctx), w.measureNodes(ctx),
+		w.measureManyNodes(ctx))
 }
 
 // measureMoves runs the failover benchmark with the selected coordinators.
