@@ -111,3 +111,22 @@ func TestAGrowingBatchStopsAtABadRecordAndCountsEachMessageOnce(t *testing.T) {
 		w.once(7)
 	})
 }
+
+func TestNoPortionPassesAfterAnEarlierBatchHasFailed(t *testing.T) {
+	t.Parallel()
+
+	for range 20 {
+		bubbleOf(t, func(t *testing.T, w *world) {
+			l := w.claim(tx)
+			for range 3 {
+				l.cfg.Middlewares = append(l.cfg.Middlewares, []connectors.Middleware{&grower{name: "a", records: 3, refuses: 7}, afterGrowers(t, 3, "a")})
+			}
+
+			if counters, err := l.run(t.Context(), reads(0, 30, 10)); connectors.Classify(err) != connectors.ClassData || counters.Written+counters.Returned != counters.Read {
+				t.Errorf("got %+v, %v", counters, err)
+			}
+
+			w.once(7)
+		})
+	}
+}

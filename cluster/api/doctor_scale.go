@@ -89,7 +89,7 @@ func (s *Snapshot) findLimit(partition plan.Partition, node string, used float64
 		}
 
 		return fmt.Sprintf("%s uses %.2f of the %.4g CPUs of %s, and can't run on two nodes", which, partition.Cost, load.Capacity, node),
-			"divide the input into more files, Kafka partitions or partitions; or give the node more CPUs, and raise concurrency"
+			"divide the input into more files, Kafka partitions or partitions; or give the node more CPUs, and remove or raise concurrency"
 	case isFull && partition.Cost >= plan.WorkingCost && partition.Node != "":
 		return "it is bound to " + node + ", which is full",
 			"give the node more CPUs; or, for files, put them on storage that all nodes share, and set shared_storage: true"
