@@ -78,6 +78,8 @@ type Batch struct {
 
 	lease Lease
 	pool  Pool // zero if it has none
+	// replaced is the arena before the last Rewrite, or nil.
+	replaced []byte
 	// hasRoom means that TryRoom has let the batch pass.
 	hasRoom bool
 }

@@ -143,3 +143,33 @@ func TestAPoolGivesOutNoSmallArenas(t *testing.T) {
 		batch.Release()
 	}
 }
+
+// Otherwise each step of each partition would keep an arena, outside of the budget.
+func TestRewriteLeavesNoMemoryWithTheMiddleware(t *testing.T) {
+	budget := NewBudget(2500)
+	pool := NewPool(budget, 1024)
+	double := func(batch *Batch) (spare []byte) {
+		return batch.Rewrite(nil, func(dst []byte, i int) []byte { return append(append(dst, batch.Payload(i)...), batch.Payload(i)...) })
+	}
+
+	for range 3 {
+		batch, err := pool.Get(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		batch.Append([]byte("ab"), 0, 1)
+		if double(batch) != nil || double(batch) != nil || string(batch.Payload(0)) != "abababab" {
+			t.Fatalf("the middleware keeps an arena, or got %q", batch.Payload(0))
+		}
+
+		batch.Append(make([]byte, 500), 1, 2)
+		if batch.ChargeGrowth(); batch.lease.Bytes() < 1500 {
+			t.Errorf("the replaced arena isn't charged: %d", batch.lease.Bytes())
+		}
+
+		batch.Release()
+	}
+
+	whole(t, budget)
+}

@@ -21,11 +21,11 @@ func (b *Batch) ChargeGrowth() {
 	b.lease.Join(more)
 }
 
-// chargedBytes returns the memory of the batch. The spare room of its arena counts if that is too large to be reused.
+// chargedBytes returns the memory of the batch. The lease of a pool covers the spare room of its own arena.
 func (b *Batch) chargedBytes() int64 {
 	size := int64(b.Bytes()) + bytesOf(slices.Clip(b.msgs)) + bytesOf(slices.Clip(b.pairs))
-	if cap(b.Arena) > maxArenaFactor*b.pool.size {
-		size += int64(cap(b.Arena) - len(b.Arena))
+	if b.replaced != nil || cap(b.Arena) > maxArenaFactor*b.pool.size {
+		size += int64(cap(b.Arena) - len(b.Arena) + cap(b.replaced))
 	}
 
 	return size

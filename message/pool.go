@@ -64,6 +64,8 @@ const maxArenaFactor = 4
 func (b *Batch) recycle() {
 	p := b.pool
 	b.pool = Pool{} // a second Release must not hand it to two readers
+	Recycle(p.budget, b.replaced)
+	b.replaced = nil
 
 	// Don't keep an arena that a huge record has enlarged, or a small one from a middleware
 	// (Exchange): a reader would have no room in it.

@@ -8,7 +8,8 @@ import "bytes"
 //
 // Rewrite builds the new arena in spare and returns the old arena, to be used as spare
 // for the next batch. So no batch holds both the old and the new payloads. Keys and
-// metadata are copied. The batch is framed afterwards if no payload contains a newline.
+// metadata are copied. If spare is nil and the batch is from a pool, its budget lends the memory, and Rewrite returns
+// nil. A middleware then keeps nothing between batches. The batch is framed afterwards if no payload contains a newline.
 //
 // A row keeps the columns whose values stay the same.
 func (b *Batch) Rewrite(spare []byte, next func(dst []byte, i int) []byte) (old []byte) {
@@ -27,8 +28,12 @@ func (b *Batch) Rewrite(spare []byte, next func(dst []byte, i int) []byte) (old 
 // RewriteDescribed is Rewrite for a middleware that knows where each column goes, and calls SetTable
 // or DescribeEdit.
 func (b *Batch) RewriteDescribed(spare []byte, next func(dst []byte, i int) []byte) (old []byte) {
-	dst := spare[:0]
-	if dst == nil {
+	dst, isLent := spare[:0], spare == nil && b.pool.budget != nil
+	if isLent && b.replaced != nil {
+		dst = b.replaced[:0]
+	} else if isLent {
+		dst = Grow[byte](b.pool.budget, nil, max(b.pool.size, len(b.Arena)))
+	} else if dst == nil {
 		dst = make([]byte, 0, cap(b.Arena))
 	}
 
@@ -58,6 +63,18 @@ func (b *Batch) RewriteDescribed(spare []byte, next func(dst []byte, i int) []by
 		}
 	}
 
-	old, b.Arena = b.Arena, dst
+	if old, b.Arena = b.Arena, dst; isLent {
+		b.keepReplaced(old)
+		return nil
+	}
+
 	return old[:0]
+}
+
+// keepReplaced keeps an arena for the next Rewrite, unless it is too large to be reused. It can't become a spare
+// before Release, since the middleware's errors may still point into it.
+func (b *Batch) keepReplaced(old []byte) {
+	if b.replaced = nil; cap(old) <= maxArenaFactor*b.pool.size {
+		b.replaced = old
+	}
 }

@@ -52,7 +52,7 @@ var All = []Neighbor{
 		return []badRoute{{"input: " + input + ", output: null", 200, func(r api.Route) bool { return r.Written > 0 }}}
 	}},
 	{"1000-files", func(s *street) []badRoute {
-		return stuck(s.files(1000, "csv", "csv", "", "id,note\n"+strings.Repeat("1,"+strings.Repeat("x", 500)+"\n", 800)), 1000, s.busyService())
+		return stuck(s.files(1000, "csv", "csv", ordinarySteps, "id,note\n"+strings.Repeat("1,"+strings.Repeat("x", 500)+"\n", 800)), 1000, s.busyService())
 	}},
 	{"1000-kafka-partitions", func(s *street) []badRoute { return stuck(s.topic(1000, 300, slowStep), 1000, "null") }},
 	{"several", func(s *street) (routes []badRoute) {
@@ -64,7 +64,10 @@ var All = []Neighbor{
 	}},
 }
 
-const slowStep = "{limiter: {messages_per_second: 2}}"
+const (
+	slowStep      = "{limiter: {messages_per_second: 2}}"
+	ordinarySteps = "{cast: {id: int}}, {set: {shop: north}}, {rename: {note: text}}"
+)
 
 // stuck returns a route that writes next to nothing. Its status shows that after some seconds.
 func stuck(input string, partitions int, output string) []badRoute {
