@@ -120,7 +120,7 @@ func worstCases() map[string][]worstCase {
 		})}},
 		"debezium": {
 			{step: `{schemas: false}`, batch: one(`{"op":"c","after":{"a":`, text(6*mib), `}}`)},
-			{step: `{}`, side: "output", batch: edited(many(50_000, `{"k":1,"a":""}`), asRows), limit: growth.PortionBytes},
+			{step: `{}`, side: "output", batch: edited(many(50_000, `{"k":1,"a":""}`), asRows), limit: growth.PortionBytes + 50_000*128}, // with the list of the messages
 			{step: `{}`, side: "output", batch: edited(large, asRows)},
 		},
 		"deduplication": {{step: `{store: "memory://growth", ttl_seconds: 60, key: "${payload:a}"}`, batch: large}},

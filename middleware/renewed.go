@@ -12,6 +12,9 @@ import (
 // largeRecordBytes is the size from which a record enlarges the buffers of a step too much to keep them.
 const largeRecordBytes = 1 << 20
 
+// bytesPerMessage is about what a batch needs for a message besides its bytes.
+const bytesPerMessage = 128
+
 // renewing makes a step drop all its buffers after a large record: a new worker takes the place of the old one.
 // That suits pure steps, and codecs, which only repeat their warnings then. Other steps use growth.Trim.
 func renewing(t connectors.MiddlewareType) connectors.MiddlewareType {
@@ -77,5 +80,5 @@ func isLarge(b *message.Batch) bool {
 		}
 	}
 
-	return b.Bytes() > growth.PortionBytes
+	return b.Bytes()+b.Len()*bytesPerMessage > growth.MaxSpareBytes
 }

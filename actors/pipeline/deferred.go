@@ -266,6 +266,11 @@ func (c *deferredCommitter) setTimer() {
 		return
 	}
 
+	if c.buffered.batch != nil {
+		c.timer.set(min(time.Until(at), memoryCheck))
+		return
+	}
+
 	c.timer.set(time.Until(at))
 }
 
@@ -273,7 +278,7 @@ func (c *deferredCommitter) timerC() <-chan time.Time { return c.timer.channel()
 
 func (c *deferredCommitter) onTimer(ctx context.Context) error {
 	now := time.Now()
-	if !c.writeAt.IsZero() && !now.Before(c.writeAt) {
+	if !c.writeAt.IsZero() && !now.Before(c.writeAt) || c.buffered.batch != nil && c.isMemoryShort() {
 		if err := c.writeDue(ctx); err != nil {
 			return err
 		}

@@ -14,6 +14,9 @@ import (
 // hardly delays a slow stream, or a queue that sends more only after an acknowledgement.
 const bulkPause = 2 * time.Millisecond
 
+// memoryCheck is how often a buffer that waits longer looks whether a reader needs its memory, as for a large record.
+const memoryCheck = 100 * time.Millisecond
+
 // heldBatch is what a deferredCommitter has joined for one write. Its zero value is empty.
 type heldBatch struct {
 	batch   *message.Batch
@@ -41,15 +44,10 @@ func (c *deferredCommitter) buffer(ctx context.Context, batch *message.Batch, le
 		c.buffered.batch.Join(batch)
 	}
 
-	// The held batches must not have the memory that the reader waits for (invariant 8).
-	size := int64(c.buffered.batch.Bytes())
-	room, hasRoom := c.out.Claim.Budget.TryAcquire(size)
-	room.Release()
-
 	switch {
-	case !hasRoom:
+	case c.isMemoryShort():
 		return c.writeBuffered(ctx)
-	case c.buffered.batch.Len() >= c.bufferRows || size >= txnBytes:
+	case c.buffered.batch.Len() >= c.bufferRows || c.buffered.batch.Bytes() >= txnBytes:
 		return c.writeBacklog(ctx)
 	}
 
@@ -61,9 +59,17 @@ func (c *deferredCommitter) buffer(ctx context.Context, batch *message.Batch, le
 	return nil
 }
 
-// writeDue is called at writeAt. If that is the deadline, the input has made no pause.
+// isMemoryShort reports whether buffered may have the memory that a reader of the route waits for (invariant 8).
+func (c *deferredCommitter) isMemoryShort() bool {
+	room, hasRoom := c.out.Claim.Budget.TryAcquire(int64(c.buffered.batch.Bytes()))
+	room.Release()
+
+	return !hasRoom
+}
+
+// writeDue is called at writeAt, or when memory is short. If that is the deadline, the input has made no pause.
 func (c *deferredCommitter) writeDue(ctx context.Context) error {
-	if c.buffered.batch != nil && c.writeAt.Equal(c.bufferDeadline) {
+	if c.buffered.batch != nil && c.writeAt.Equal(c.bufferDeadline) && !c.isMemoryShort() {
 		return c.writeBacklog(ctx)
 	}
 

@@ -113,3 +113,28 @@ func TestAPanicWhileEncodingAheadEndsOnlyTheRun(t *testing.T) {
 		w.once(100)
 	})
 }
+
+func TestABufferIsWrittenWhenItsReaderNeedsTheMemory(t *testing.T) {
+	bubbleOf(t, func(t *testing.T, w *world) {
+		l, began := w.claim(plain), time.Now()
+		l.cfg.Claim.Budget, l.cfg.WritePolicy.Buffer = message.NewBudget(1<<20), &connectors.Buffer{Messages: 1000, Delay: time.Hour}
+
+		small := l.cfg.Claim.Budget.NewBatch(1<<10, message.Lease{})
+		small.AppendAll(batch(0, 5))
+		small.From, small.End, small.Read = batch(0, 5).From, batch(0, 5).End, 5
+		reader := &scriptedReader{}
+		reader.steps = append(reader.steps, gives(small), func(ctx context.Context) (*message.Batch, error) {
+			<-time.After(time.Second)
+			all, err := l.cfg.Claim.Budget.Acquire(ctx, 1<<20)
+			all.Release()
+
+			return batch(5, 10), err
+		})
+
+		if _, err := l.run(t.Context(), reader); err != nil || time.Since(began) > time.Minute {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+
+		w.once(10)
+	})
+}

@@ -130,3 +130,29 @@ func TestNoPortionPassesAfterAnEarlierBatchHasFailed(t *testing.T) {
 		})
 	}
 }
+
+// Hazard: a part of a transaction is committed alone, and breaks a deferred constraint of the target.
+func TestChangesAreNotDividedWhenTheyGrow(t *testing.T) {
+	t.Parallel()
+
+	bubbleOf(t, func(t *testing.T, w *world) {
+		asChanges := each{func(_ context.Context, b *message.Batch) error {
+			for i := range b.Len() {
+				b.SetRow(i, message.Row{Table: &message.Table{}, Op: message.OpInsert})
+			}
+
+			return nil
+		}}
+
+		var sizes []int
+		l := w.claim(tx)
+		l.cfg.Middlewares = [][]connectors.Middleware{{asChanges, &grower{name: "a", records: 3, refuses: -1}, each{func(_ context.Context, b *message.Batch) error {
+			sizes = append(sizes, b.Len())
+			return nil
+		}}}}
+
+		if _, err := l.run(t.Context(), reads(0, 20, 100)); err != nil || len(sizes) != 1 {
+			t.Errorf("the batch has passed as %v: %v", sizes, err)
+		}
+	})
+}

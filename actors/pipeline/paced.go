@@ -78,6 +78,12 @@ func canEndPortion(batch *message.Batch, end int) bool {
 	return after.Compare(batch.From) > 0 && after.Compare(positionAfter(batch, end)) < 0 && after.Compare(batch.End) < 0
 }
 
+// canEndGrown is canEndPortion for a batch that has grown. Changes stay together: an output may commit a portion
+// alone, and a part of a transaction may break a deferred constraint.
+func canEndGrown(batch *message.Batch, end int) bool {
+	return batch.Row(end-1).Op == message.OpRead && batch.Row(end).Op == message.OpRead && canEndPortion(batch, end)
+}
+
 // takePortion copies messages [start, end), and takes their dead letters and counts. The batch keeps the messages,
 // because removing them each time would take quadratic time. The last portion counts what was filtered before.
 func (it *item) takePortion(start, end int) item {

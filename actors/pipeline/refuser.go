@@ -156,7 +156,7 @@ const maxBatchBytes = 4 << 30
 func processPortion(ctx context.Context, middleware connectors.Middleware, batch *message.Batch, mayDivide bool) (*growth.Cut, error) {
 	meter := growth.MeterOf(middleware)
 	if mayDivide {
-		meter.Start(batch, canEndPortion)
+		meter.Start(batch, canEndGrown)
 	}
 
 	err := middleware.Process(ctx, batch)

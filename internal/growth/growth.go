@@ -6,8 +6,9 @@ package growth
 
 import "github.com/mqbridge/mqb/message"
 
-// PortionBytes is how much a step adds to a batch before the route passes a portion on.
-const PortionBytes = 16 << 20
+// PortionBytes is how much a step adds to a batch before the route passes a portion on. Each route may
+// hold a few portions although the memory is used up, so they are small.
+const PortionBytes = 1 << 20
 
 // MaxSpareBytes bounds each buffer that a step keeps between batches.
 const MaxSpareBytes = 4 << 20

@@ -187,7 +187,7 @@ func (l *Ledger) roomOf(holder string) <-chan struct{} {
 }
 
 func (l *Ledger) isOverspent(a *account) bool {
-	return l.total.held > l.size && a.lateDebt > l.size/littleShare
+	return l.total.held > l.size && a.lateDebt > 0
 }
 
 // Release returns n bytes.

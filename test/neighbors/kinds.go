@@ -47,6 +47,14 @@ var All = []Neighbor{
 	{"growing-step", func(s *street) []badRoute {
 		return stuck(s.backlog(200, `{replace: {fields: [note], pattern: x, with: xxxxxxxxxxxxxxxx}}`), 200, s.busyService())
 	}},
+	{"growing-routes", func(s *street) (routes []badRoute) {
+		input := s.files(1, "jsonl", "raw", "{split: items}", strings.Repeat(`{"note":"`+strings.Repeat("x", 8000)+`","items":[`+strings.Repeat("1,", 49)+"1]}\n", 500))
+		for range 20 {
+			routes = append(routes, stuck(input, 1, s.busyService())...)
+		}
+
+		return routes
+	}},
 	{"costly-step", func(s *street) []badRoute {
 		input := s.backlog(200, `{replace: {fields: [note], pattern: '(\w{1,8}\W{0,4}){1,8}#', with: ''}}`)
 		return []badRoute{{"input: " + input + ", output: null", 200, func(r api.Route) bool { return r.Written > 0 }}}

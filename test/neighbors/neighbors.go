@@ -61,9 +61,11 @@ func Run(t testing.TB, bin string, neighbor Neighbor, calls int) (outcome Outcom
 	s.apply("hook", 1, fmt.Sprintf("input: {http: {url: %q}}, output: {file: {path: %q, format: raw}}", s.hook, s.path("hook.out")))
 	s.apply("small", 1, fmt.Sprintf("input: {file: {path: %q, format: raw}}, output: %s", s.path("small.in"), s.smallOutput))
 	for i, route := range bad {
-		name := fmt.Sprint("bad", i)
-		s.apply(name, route.partitions, route.spec)
-		s.awaitRoute(name, route.isFelt)
+		s.apply(fmt.Sprint("bad", i), route.partitions, route.spec)
+	}
+
+	for i, route := range bad {
+		s.awaitRoute(fmt.Sprint("bad", i), route.isFelt)
 	}
 
 	for i := range calls {
