@@ -265,7 +265,7 @@ func (c *csvRecords) readMore(ctx context.Context) (bool, error) {
 	switch {
 	case c.end-c.start == size:
 		size *= 2
-		if err := c.checkRoom(size); err != nil {
+		if err := c.makeRoom(size); err != nil {
 			return false, err
 		}
 

@@ -257,7 +257,7 @@ func (l *lineRecords) fillBatch(ctx context.Context, b *message.Batch, final boo
 			// The record is larger than the block: read more of it.
 			if n == len(block) {
 				size := min(2*len(block), p.next+int(l.maxRecordBytes)+2)
-				if err := l.checkRoom(size); err != nil {
+				if err := l.makeRoom(size); err != nil {
 					return err
 				}
 

@@ -8,40 +8,51 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// A record that doesn't fit into a block is read again with more memory. Its size is unknown until its end is found,
-// so the memory rises in large steps, and the rest is returned afterwards.
 const (
-	firstRoom  = 1 << 20
-	roomFactor = 16
-	// bytesPerRoom allows for the record in a buffer and in its batch.
+	// bytesPerRoom allows for a large record in a buffer and in its batch.
 	bytesPerRoom = 2
+	// streamFactor is how much more a stream asks for than it needs so far. It keeps what it has unpacked while it waits,
+	// so it should wait only once or twice for a record.
+	streamFactor = 16
+	// largeBatch is the content of a batch after which a stream frees its buffer.
+	largeBatch = 1 << 20
 )
+
+// recordMemory is for a record that doesn't fit into a block.
+type recordMemory struct {
+	room  int64 // the largest buffer that is paid for
+	lease message.Lease
+}
 
 // errNoRoom means that the next record needs more memory than the reader has acquired.
 var errNoRoom = errors.New("the record needs more memory")
 
-// checkRoom is called before a buffer grows to size bytes for one record.
-func (r *Reader) checkRoom(size int) error {
-	if int64(size) > r.recordRoom && r.recordRoom < r.maxRecordBytes {
-		return errNoRoom
+// makeRoom is called before a buffer grows to size bytes for one record. It doesn't wait, since the reader holds a
+// batch. After errNoRoom, the reader frees that, waits for the new room, and reads the record again.
+func (r *Reader) makeRoom(size int) error {
+	large := &r.large
+	if int64(size) <= large.room || large.room >= r.maxRecordBytes {
+		return nil
 	}
 
-	return nil
-}
-
-func (r *Reader) nextRoom() int64 {
-	if r.recordRoom < firstRoom {
-		return min(firstRoom, r.maxRecordBytes)
+	more, ok := r.budget.TryAcquire(bytesPerRoom * (int64(size) - large.room))
+	if large.room = int64(size); ok {
+		large.lease.Join(more)
+		return nil
 	}
 
-	return min(roomFactor*r.recordRoom, r.maxRecordBytes)
+	if !r.isPlainFile() {
+		large.room = min(streamFactor*large.room, r.maxRecordBytes)
+	}
+
+	return errNoRoom
 }
 
 // decodeBatch returns a batch with the records at the position, if there are any, and the error of the record
 // after them. The batch is nil if there was no memory for it.
 func (r *Reader) decodeBatch(ctx context.Context, final bool) (*message.Batch, error) {
-	for r.recordRoom = disk.BlockBytes; ; r.recordRoom = r.nextRoom() {
-		b, extra, err := r.getBatch(ctx)
+	for r.large.room = disk.BlockBytes; ; {
+		b, err := r.getBatch(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -55,10 +66,10 @@ func (r *Reader) decodeBatch(ctx context.Context, final bool) (*message.Batch, e
 			err = r.records.fillBatch(ctx, b, final)
 		}
 
-		if r.recordRoom > disk.BlockBytes {
+		if r.large.room > disk.BlockBytes {
 			r.records.dropBuffer()
 			b.ChargeGrowth()
-			extra.Release()
+			r.large.lease.Release()
 		}
 
 		switch {
@@ -72,27 +83,29 @@ func (r *Reader) decodeBatch(ctx context.Context, final bool) (*message.Batch, e
 	}
 }
 
-// getBatch gets an empty batch, and the memory for a record of recordRoom bytes. The reader frees all that it holds
-// before it waits.
-func (r *Reader) getBatch(ctx context.Context) (b *message.Batch, extra message.Lease, err error) {
+// getBatch gets an empty batch, and the memory for a large record if one is expected. The reader frees all that it
+// holds before it waits.
+func (r *Reader) getBatch(ctx context.Context) (*message.Batch, error) {
 	size := r.arenaSize()
 	needed := int64(size)
-	if r.recordRoom > disk.BlockBytes {
-		needed = bytesPerRoom * r.recordRoom
+	if r.large.room > disk.BlockBytes {
+		needed = bytesPerRoom * r.large.room
 	}
 
-	extra, ok := r.budget.TryAcquire(needed)
+	lease, ok := r.budget.TryAcquire(needed)
 	if !ok {
 		r.dropBuffers()
 		r.content.Shrink()
-		if extra, err = r.budget.Acquire(ctx, needed); err != nil {
-			return nil, extra, err
+
+		var err error
+		if lease, err = r.budget.Acquire(ctx, needed); err != nil {
+			return nil, err
 		}
 
 		r.hasBuffers = true
 	}
 
-	lease := extra.Split(int64(size))
+	r.large.lease = lease.Split(lease.Bytes() - int64(size))
 
-	return r.budget.NewBatch(size, lease), extra, nil
+	return r.budget.NewBatch(size, lease), nil
 }

@@ -79,7 +79,7 @@ func (m *multilineRecords) isTooLarge(size int) bool {
 
 // readMore grows the buffer up to a size. isQuiet means that it ends with whole lines that have waited long enough.
 func (m *multilineRecords) readMore(ctx context.Context, size int) (eof, isQuiet bool, err error) {
-	if err := m.checkRoom(size); err != nil {
+	if err := m.makeRoom(size); err != nil {
 		return false, false, err
 	}
 

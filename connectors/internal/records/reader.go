@@ -54,8 +54,7 @@ type Reader struct {
 	records recordReader
 	budget  *message.Budget
 	pool    *message.Pool
-	// recordRoom is the largest buffer for one record that the current batch has memory for.
-	recordRoom int64
+	large   recordMemory
 
 	isPipe          bool  // the content arrives over time, and only once
 	isObject        bool  // the content is complete, and never changes
@@ -424,7 +423,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	r.content.Release(r.position.Offset)
-	if r.position.Offset-from.Offset > firstRoom {
+	if r.position.Offset-from.Offset > largeBatch {
 		r.content.Shrink()
 	}
 
