@@ -43,9 +43,9 @@ func (s *Snapshot) shortages() map[string]shortage {
 
 // describeOwn returns the sentences for a route that waits for what it holds itself.
 func (s shortage) describeOwn() string {
-	what, setting := "memory", "--memory"
+	what, setting := "free memory", "--memory"
 	if s.Kind == cause.NoConnection {
-		what, setting = "a connection", "max_connections"
+		what, setting = "a connection", "max_connections, and apply with --position keep"
 	}
 
 	return fmt.Sprintf("On %s, %s must wait for %s while the route writes what it has read. To read more at once, raise %s.",

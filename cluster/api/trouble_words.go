@@ -69,7 +69,7 @@ var wordsByKind = map[cause.Kind]causeWords{
 	cause.NoConnection: {
 		withObject: "The route waits for a connection to {the object}, and {holder} has most of them.",
 		cause:      "The route waits for a connection to its database.",
-		next:       "If that route is stuck, fix it or pause it. Otherwise raise max_connections.",
+		next:       "If that route is stuck, fix it or pause it. Otherwise raise max_connections, and run `mqbctl apply FILE --position keep`.",
 	},
 	cause.Unacknowledged: {
 		cause: "{who} doesn't take the acknowledgements of written records.",

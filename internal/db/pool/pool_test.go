@@ -308,3 +308,21 @@ func TestALongWaitNamesTheRouteThatHasMostConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestTwoSlowRoutesLeaveAConnectionToAThird(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &fakeServer{}
+		var clients []*pool.Client
+		for _, route := range []string{"a", "b", "c"} {
+			client := server.client(t, "app", pool.Options{Route: route})
+			(<-ask(t, client, 1)).Release()
+			clients = append(clients, client)
+		}
+
+		for i, want := range []int{8, 1, 1} {
+			if got := len(ask(t, clients[i], 12)); got != want {
+				t.Errorf("route %d has got %d connections, want %d", i, got, want)
+			}
+		}
+	})
+}

@@ -124,7 +124,34 @@ func (s *server) admits(c *Client) bool {
 		free = min(free, s.inputBound()-s.inputs)
 	}
 
-	return free > min(c.busy-c.kept, 1) && (c.opt.Max == 0 || c.busy < c.opt.Max)
+	if free <= 0 || c.opt.Max != 0 && c.busy >= c.opt.Max {
+		return false
+	}
+
+	return c.busy <= c.kept || free > s.reserved(c, free)
+}
+
+// reserved returns how many connections a client that has some must leave free: one for each other route that has
+// none, up to a third of the bound. Two slow routes would otherwise stop a third.
+func (s *server) reserved(c *Client, free int) int {
+	most := max(s.bound()/3, 1)
+	if free > most || free == 1 {
+		return most
+	}
+
+	busy := map[string]int{}
+	for other := range s.clients {
+		busy[other.opt.Route] += other.busy
+	}
+
+	idle := 0
+	for route, count := range busy {
+		if count == 0 && route != "" && route != c.opt.Route {
+			idle++
+		}
+	}
+
+	return min(max(idle, 1), most)
 }
 
 // dispatch gives the free connections to waiters.

@@ -59,7 +59,7 @@ func TestAWaitForTheRoutesOwnMemoryIsOnlyANote(t *testing.T) {
 		w.produce(1)
 		w.pass(15 * time.Second)
 
-		if r := w.route("n1"); r.Trouble != nil || !strings.Contains(r.Note, "raise --memory") || !w.doctorSays(api.VerdictOK, "must wait for memory") {
+		if r := w.route("n1"); r.Trouble != nil || !strings.Contains(r.Note, "raise --memory") || !w.doctorSays(api.VerdictOK, "must wait for free memory") {
 			w.t.Errorf("%+v, %+v", r.Trouble, r)
 		}
 	})
