@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -20,6 +21,8 @@ type divider interface {
 	// Division completes "the input has", or returns "" if there is only one way. listed returns the partitions
 	// that the route has now.
 	Division(spec *route.Spec, listed func() []connectors.Partition) string
+	// DividedPrefix returns how the full names of all its files or objects begin.
+	DividedPrefix() string
 }
 
 // findRedivision describes a change after which other partitions would read the same records from the
@@ -61,7 +64,7 @@ func compareDivisions(old, next definition, listed func() []connectors.Partition
 		nextInput := nextInputs[leg]
 		oldDivider, wasDivided := oldInput.Config.(divider)
 		nextDivider, isDivided := nextInput.Config.(divider)
-		if !wasDivided || !isDivided || oldInput.Type != nextInput.Type {
+		if !wasDivided || !isDivided || oldInput.Type != nextInput.Type || !mayOverlap(oldDivider, nextDivider) {
 			continue
 		}
 
@@ -72,6 +75,12 @@ func compareDivisions(old, next definition, listed func() []connectors.Partition
 	}
 
 	return "", ""
+}
+
+// mayOverlap reports whether two inputs may have a record in common.
+func mayOverlap(a, b divider) bool {
+	first, second := a.DividedPrefix(), b.DividedPrefix()
+	return strings.HasPrefix(first, second) || strings.HasPrefix(second, first)
 }
 
 // inputsOf returns the input of a route under the name "", and those that its outputs read under their names.

@@ -11,8 +11,11 @@ import (
 )
 
 type dividedEndpoint struct {
-	Count int `yaml:"count"`
+	Count  int    `yaml:"count"`
+	Prefix string `yaml:"prefix"`
 }
+
+func (e *dividedEndpoint) DividedPrefix() string { return e.Prefix }
 
 func (e *dividedEndpoint) Division(*route.Spec, func() []connectors.Partition) string {
 	return fmt.Sprint(e.Count, " shares")
@@ -80,6 +83,8 @@ func TestADivisionMayChangeIfNoPositionIsLost(t *testing.T) {
 		"it has never run":      {dividedSpec(1, stopped), dividedSpec(3), false, Changed},
 		"it has run":            {dividedSpec(1, stopped), dividedSpec(3), true, Refused},
 		"each run reads all":    {dividedSpec(1, readsAll), dividedSpec(3, readsAll), true, Changed},
+		"other objects":         {routeSpec("divided: {count: 1, prefix: a/}", plainB), routeSpec("divided: {count: 3, prefix: b/}", plainB), true, Changed},
+		"some of the objects":   {routeSpec("divided: {count: 1, prefix: a/}", plainB), routeSpec("divided: {count: 3, prefix: a/b/}", plainB), true, Refused},
 		"another kind of input": {routeSpec(plainA, plainB), dividedSpec(3), true, Changed},
 	} {
 		f := newDividedFixture(t)

@@ -53,6 +53,16 @@ func (c *Config) Division(*route.Spec, func() []connectors.Partition) string {
 	return wording.Count(c.Partitions, "partition")
 }
 
+// DividedPrefix returns how the URLs of all objects of an input begin. It is "" if the URL is invalid.
+func (c *Config) DividedPrefix() string {
+	objects, err := parseSelection(c.URL)
+	if err != nil {
+		return ""
+	}
+
+	return objects.Root + objects.listPrefix()
+}
+
 // fileConfig returns the settings with which "file" would read the objects.
 func (c *Config) fileConfig() *fileconfig.Config {
 	config := &fileconfig.Config{

@@ -2,6 +2,7 @@ package fileconfig
 
 import (
 	"path/filepath"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
@@ -33,4 +34,14 @@ func (c *Config) Division(spec *route.Spec, listed func() []connectors.Partition
 	}
 
 	return "a partition for each file"
+}
+
+// DividedPrefix returns how the absolute paths of all files of a pattern begin. It is "" if that is unknown.
+func (c *Config) DividedPrefix() string {
+	path, err := filepath.Abs(c.Path)
+	if err != nil {
+		return ""
+	}
+
+	return path[:strings.IndexAny(path+"*", `*?[{\`)]
 }
