@@ -38,8 +38,8 @@ func (c *Coordinator) readCurrent(key string, options ...clientv3.OpOption) call
 			response = (*clientv3.GetResponse)(logged.Responses[0].GetResponseRange())
 			response.Header = logged.Header
 			c.seen.CompareAndSwap(seen, response.Header.Revision) // it is lower after a restore
-			if response.Header.Revision < seen {
-				c.revisions.Rewind(response.Header.Revision)
+			if current := response.Header.Revision; current < seen {
+				c.revisions.Rewind(current)
 			}
 		}
 

@@ -113,19 +113,20 @@ const spreadCapture = `routes:
   capture:
     required_delivery: exactly-once
     input:
-      postgres_cdc: {url: %[1]q, publication: orders, slot_name: %[3]s, consume: capture_all, split_key_change: true}
+      postgres_cdc: {url: %[1]q, publication: orders, slot_name: %[3]s, consume: capture_all}
     output:
       kafka: {url: %[2]q, topic: %[3]s, partitions: %[4]d, transactions: true}
+      steps: [{debezium: {decimals: string, intervals: string, truncates: false}}]
   load:
     required_delivery: exactly-once
     input: {kafka: {url: %[2]q, topic: %[3]s, group_id: %[3]s}, %[5]s}
     output:
-      sqlx: {url: %[1]q, table: %[3]s, columns: auto, key: id, operation: postgres.operation, bytes: base64, on_truncate: ignore}
+      sqlx: {url: %[1]q, table: %[3]s, columns: auto, key: id}
 `
 
 // costlierStep is three times costlyStep. One node reads the whole log, so four can be three times as fast only if
 // that is less than a tenth of the work.
-const costlierStep = `steps: [{set: {similarity: {expression: "fuzzyMatch(a, b) + fuzzyMatch(b, a) + fuzzyMatch(a + '.', b)"}}}]`
+const costlierStep = `steps: [debezium, {set: {similarity: {expression: "fuzzyMatch(a, b) + fuzzyMatch(b, a) + fuzzyMatch(a + '.', b)"}}}]`
 
 // captureRace has inserts, updates and deletes, in the ratio 5 : 4 : 1.
 func (w *work) captureRace(servers *program, url string) (race, error) {
