@@ -65,6 +65,7 @@ func (s *countedStep) Process(ctx context.Context, batch *message.Batch) error {
 	if !s.inUse.TryLock() {
 		panic("the step is busy or closed")
 	}
+
 	defer s.inUse.Unlock()
 
 	s.route.busy.add(1)

@@ -42,6 +42,7 @@ var All = []Neighbor{
 		return stuck(s.files(20, "jsonl", "raw", "", strings.Repeat(note(12_000_000), 2)), 20, s.busyService())
 	}},
 	{"huge-rows-gzip", func(s *street) []badRoute {
+		s.extraMiB = 20 * 12_000_000 / 2.0 / (1 << 20)
 		return stuck(s.files(20, "csv.gz", "csv", "", "id,note\n"+strings.Repeat("1,"+strings.Repeat("x", 12_000_000)+"\n", 3)), 20, s.busyService())
 	}},
 	{"growing-step", func(s *street) []badRoute {

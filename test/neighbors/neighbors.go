@@ -38,6 +38,8 @@ type street struct {
 	hook       string // the webhook's address
 	partitions int
 	routes     int
+	// extraMiB is what the manual adds to its formula for large records in compressed files.
+	extraMiB float64
 	// smallOutput and countSmall are the output of the small route, and the number of its records.
 	smallOutput string
 	countSmall  func() int
@@ -81,7 +83,7 @@ func Run(t testing.TB, bin string, neighbor Neighbor, calls int) (outcome Outcom
 		return nil
 	})
 
-	outcome.PeakMiB, outcome.PlannedMiB = peak(), plannedMiB(s.partitions+3*s.routes)
+	outcome.PeakMiB, outcome.PlannedMiB = peak(), plannedMiB(s.partitions+3*s.routes)+s.extraMiB
 
 	return outcome
 }

@@ -11,11 +11,10 @@ import (
 const (
 	// bytesPerRoom allows for a large record in a buffer and in its batch.
 	bytesPerRoom = 2
-	// streamFactor is how much more a stream asks for than it needs so far. It keeps what it has unpacked while it waits,
-	// so it should wait only once or twice for a record.
+	// largeRecord is the most that a stream should hold while it waits, since it can't drop what it has unpacked.
+	// For a larger record, it asks for streamFactor times as much at once.
+	largeRecord  = 1 << 20
 	streamFactor = 16
-	// largeBatch is the content of a batch after which a stream frees its buffer.
-	largeBatch = 1 << 20
 )
 
 // recordMemory is for a record that doesn't fit into a block.
@@ -35,17 +34,19 @@ func (r *Reader) makeRoom(size int) error {
 		return nil
 	}
 
-	more, ok := r.budget.TryAcquire(bytesPerRoom * (int64(size) - large.room))
-	if large.room = int64(size); ok {
-		large.lease.Join(more)
-		return nil
+	wanted := int64(size)
+	if wanted > largeRecord && !r.isPlainFile() {
+		wanted = min(streamFactor*max(large.room, largeRecord), r.maxRecordBytes)
 	}
 
-	if !r.isPlainFile() {
-		large.room = min(streamFactor*large.room, r.maxRecordBytes)
+	more, ok := r.budget.TryAcquire(bytesPerRoom * (wanted - large.room))
+	if large.room = wanted; !ok {
+		return errNoRoom
 	}
 
-	return errNoRoom
+	large.lease.Join(more)
+
+	return nil
 }
 
 // decodeBatch returns a batch with the records at the position, if there are any, and the error of the record

@@ -423,7 +423,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 
 	r.lag.Store(r.content.BytesLeft(r.position.Offset))
 	r.content.Release(r.position.Offset)
-	if r.position.Offset-from.Offset > largeBatch {
+	if r.position.Offset-from.Offset > largeRecord {
 		r.content.Shrink()
 	}
 
