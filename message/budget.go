@@ -37,7 +37,7 @@ const DefaultBudget = 128 << 20
 
 // NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget {
-	return &Budget{size: size, ledger: memory.NewLedger(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}}}
+	return &Budget{size: size, ledger: memory.NewLedger(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}, dropped: droppedSpares{}}}
 }
 
 // For returns the budget as one of its holders sees it. Holders share it fairly, and statuses show their names,

@@ -50,7 +50,7 @@ func (g *Budget) NewBatch(size int, lease Lease) *Batch {
 func (p *Pool) newBatch(lease Lease) *Batch {
 	batch, ok := takeSpare[*Batch](p.budget.spares, p.size)
 	if !ok {
-		batch = &Batch{Arena: make([]byte, 0, p.size)}
+		batch = &Batch{Arena: newSlice[byte](p.budget.spares, p.size)}
 	}
 
 	batch.lease, batch.pool = lease, *p

@@ -28,6 +28,7 @@ type spares struct {
 
 	mu         sync.Mutex
 	stacks     map[spareKind]spareStack
+	dropped    droppedSpares
 	uses       uint64
 	willExpire bool // a timer will call expire
 }
@@ -41,21 +42,22 @@ type spareKind struct {
 // spareStack is a stackOf any type.
 type spareStack interface {
 	// dropOldest returns the bytes that it has freed. The stack must not be empty.
-	dropOldest() int64
+	dropOldest(droppedSpares) int64
 	state() *stackState
 }
 
 // buffer can be a spare.
 type buffer interface {
-	// drop ends the use of a spare.
-	drop()
+	// drop ends the use of a spare of this size.
+	drop(dropped droppedSpares, size int)
 }
 
 type spareSlice[T any] []T
 
-func (spareSlice[T]) drop() {}
+func (s spareSlice[T]) drop(dropped droppedSpares, size int) { noteDropped(dropped, s, size) }
 
-func (b *Batch) drop() {
+func (b *Batch) drop(dropped droppedSpares, size int) {
+	noteDropped(dropped, b.Arena, size)
 	*b = Batch{} // a loop of its last run may still point to it, for as long as that loop waits
 }
 
@@ -68,6 +70,7 @@ type stackState struct {
 type stackOf[T buffer] struct {
 	stackState
 	items []spare[T]
+	size  int
 }
 
 type spare[T any] struct {
@@ -77,9 +80,9 @@ type spare[T any] struct {
 
 func (s *stackOf[T]) state() *stackState { return &s.stackState }
 
-func (s *stackOf[T]) dropOldest() int64 {
+func (s *stackOf[T]) dropOldest(dropped droppedSpares) int64 {
 	bytes := s.items[0].bytes
-	s.items[0].value.drop()
+	s.items[0].value.drop(dropped, s.size)
 	s.items[0] = spare[T]{}
 	s.items, s.count, s.unused = s.items[1:], s.count-1, max(s.unused-1, 0)
 	return bytes
@@ -112,7 +115,7 @@ func putSpare[T buffer](s *spares, size int, value T, bytes int64) {
 	kind := spareKind{reflect.TypeFor[T](), size}
 	stack, _ := s.stacks[kind].(*stackOf[T])
 	if stack == nil {
-		stack = &stackOf[T]{}
+		stack = &stackOf[T]{size: size}
 		s.stacks[kind] = stack
 	}
 
@@ -150,7 +153,7 @@ func (s *spares) dropExcess() {
 			}
 		}
 
-		s.bytes.Add(-oldest.dropOldest())
+		s.bytes.Add(-oldest.dropOldest(s.dropped))
 	}
 }
 
@@ -162,7 +165,7 @@ func (s *spares) expire() {
 	for kind, stack := range s.stacks {
 		state := stack.state()
 		for state.unused > 0 {
-			s.bytes.Add(-stack.dropOldest())
+			s.bytes.Add(-stack.dropOldest(s.dropped))
 		}
 
 		if state.unused = state.count; state.count == 0 {
@@ -197,12 +200,10 @@ func Grow[T any](budget *Budget, list []T, n int) []T {
 
 	size := classAbove(len(list) + max(n, len(list)))
 	var grown []T
-	if budget != nil {
-		grown, _ = takeSpare[spareSlice[T]](budget.spares, size)
-	}
-
-	if grown == nil {
+	if budget == nil {
 		grown = make([]T, 0, size)
+	} else if grown, _ = takeSpare[spareSlice[T]](budget.spares, size); grown == nil {
+		grown = newSlice[T](budget.spares, size)
 	}
 
 	grown = append(grown, list...)
