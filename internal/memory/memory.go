@@ -228,14 +228,23 @@ func (l *Ledger) await(ctx context.Context, done <-chan struct{}) bool {
 	}
 }
 
-// explain names who holds most. A ledger with one user has nothing to say.
+// explain names who holds most, or who has used up the third rule with one request.
+// A ledger with one user has nothing to say.
 func (l *Ledger) explain() cause.Cause {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	weight := func(a *account) int64 {
+		if a.overdraft > l.size/overdraftShare {
+			return a.held + l.total.held
+		}
+
+		return a.held
+	}
+
 	most := &account{}
 	for _, a := range l.accounts {
-		if cmp.Or(cmp.Compare(a.held, most.held), cmp.Compare(most.holder, a.holder)) > 0 {
+		if cmp.Or(cmp.Compare(weight(a), weight(most)), cmp.Compare(most.holder, a.holder)) > 0 {
 			most = a
 		}
 	}

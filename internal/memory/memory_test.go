@@ -170,6 +170,8 @@ func TestALongWaitNamesWhoHoldsMost(t *testing.T) {
 		expect("at first", cause.Cause{})
 		<-time.After(cause.LateAfter)
 		expect("later", cause.Cause{Kind: cause.NoMemory, Holder: "route hog"})
+		l.TryAcquire("route large", size/2)
+		expect("beside a large overdraft", cause.Cause{Kind: cause.NoMemory, Holder: "route large"})
 		cancel()
 		expect("after the wait", cause.Cause{})
 	})
@@ -221,5 +223,19 @@ func TestAQuietRouteAllocatesNothing(t *testing.T) {
 	l := NewLedger(size)
 	if allocs := testing.AllocsPerRun(100, func() { l.TryAcquire("r", 10); l.Release("r", 10) }); allocs > 0 {
 		t.Errorf("%v allocations for each batch", allocs)
+	}
+}
+
+// These are the figures of docs/guides/scale.md, for batches of files and for fetches of Kafka.
+func TestTheDefaultMemoryOutlastsManyStuckRoutes(t *testing.T) {
+	for piece, routes := range map[int64]int{256 << 10: 100, 3 << 20: 10} {
+		l := NewLedger(128 << 20)
+		for i := range routes {
+			fill(l, fmt.Sprint("stuck ", i), piece)
+		}
+
+		if !l.TryAcquire("healthy", piece) {
+			t.Errorf("%d stuck routes with pieces of %d bytes stop another one", routes, piece)
+		}
 	}
 }
