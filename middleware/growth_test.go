@@ -259,7 +259,7 @@ func betweenRecords(b *message.Batch, end int) bool {
 func firstPortion(t *testing.T, step connectors.Middleware, b *message.Batch) (*growth.Cut, error) {
 	t.Helper()
 	meter := growth.MeterOf(step)
-	meter.Start(b, betweenRecords)
+	meter.Start(b, growth.PortionBytes, betweenRecords)
 	err := step.Process(t.Context(), b)
 
 	return meter.Finish(), err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ type grower struct {
 
 func (g *grower) Process(_ context.Context, b *message.Batch) error {
 	var bad connectors.RowsError
-	for i := 0; i < b.Len() && !g.Postpones(b, i, i/g.records*2*growth.PortionBytes); i++ {
+	for i := 0; i < b.Len() && !g.Postpones(b, i, i/g.records*2*growth.LargePortionBytes); i++ {
 		if _, isMarked := b.Meta(i, g.name); isMarked || b.Msg(i).Ordinal == g.refuses {
 			bad.Add(i, errors.New("bad"))
 		}
@@ -154,5 +155,25 @@ func TestChangesAreNotDividedWhenTheyGrow(t *testing.T) {
 		if _, err := l.run(t.Context(), reads(0, 20, 100)); err != nil || len(sizes) != 1 {
 			t.Errorf("the batch has passed as %v: %v", sizes, err)
 		}
+	})
+}
+
+// Hazard: a record that is alone in its request is taken for bad while the service refuses all.
+func TestNoRecordIsLeftAloneBeforeAService(t *testing.T) {
+	t.Parallel()
+
+	bubbleOf(t, func(t *testing.T, w *world) {
+		var sizes []int
+		l := w.claim(plain)
+		l.cfg.Middlewares = [][]connectors.Middleware{{&grower{name: "a", records: 1, refuses: -1}, each{func(_ context.Context, b *message.Batch) error {
+			sizes = append(sizes, b.Len())
+			return nil
+		}}}}
+
+		if _, err := l.run(t.Context(), reads(0, 49, 100)); err != nil || !slices.Equal(sizes, []int{16, 16, 17}) {
+			t.Errorf("the batch has passed as %v: %v", sizes, err)
+		}
+
+		w.once(49)
 	})
 }

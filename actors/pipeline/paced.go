@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // passOn gives an item to the next part of the route, which owns it from then on.
@@ -82,6 +83,27 @@ func canEndPortion(batch *message.Batch, end int) bool {
 // alone, and a part of a transaction may break a deferred constraint.
 func canEndGrown(batch *message.Batch, end int) bool {
 	return batch.Row(end-1).Op == message.OpRead && batch.Row(end).Op == message.OpRead && canEndPortion(batch, end)
+}
+
+// minPortion is the fewest messages in a large portion, and in the rest of its batch.
+const minPortion = 16
+
+// canEndLarge is canEndGrown before a service. If that refuses a record, the other records of its batch show whether
+// the record or the service is at fault. So portions must not leave a record alone.
+func canEndLarge(batch *message.Batch, end int) bool {
+	return end >= minPortion && batch.Len()-end >= minPortion && canEndGrown(batch, end)
+}
+
+// takesSmallPortions reports whether the output gathers records by its own rules, as tables and files do. Others make
+// a request of each batch, and pack makes a message of it.
+func (cfg *Config) takesSmallPortions() bool {
+	switch cfg.Writer.(type) {
+	case connectors.TxWriter, connectors.PartWriter, connectors.StatefulWriter:
+		steps := slices.Concat(cfg.Claim.Spec.Input.Middlewares, cfg.Claim.Spec.Output.Middlewares)
+		return !slices.ContainsFunc(steps, func(step route.Middleware) bool { return step.Capabilities().Packs })
+	}
+
+	return false
 }
 
 // takePortion copies messages [start, end), and takes their dead letters and counts. The batch keeps the messages,

@@ -34,6 +34,8 @@ type refuser struct {
 	// varies means that a message may look different when it is read again, so the next run might
 	// accept what this one refuses.
 	varies bool
+	// takesSmallPortions means that nothing after these steps depends on the size of a batch.
+	takesSmallPortions bool
 	// entries names the steps of this part. Its letters get End, see atEntry.
 	entries Entries
 	trace   tracing.Output
@@ -99,7 +101,7 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 
 		middleware, count := turn.takeFor(ctx, chain[i]), r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
-		cut, err := processPortion(ctx, middleware, it.batch, pass != nil)
+		cut, err := r.processPortion(ctx, middleware, it.batch, pass != nil)
 		if err != nil || cut != nil || r.aside != nil || !beginsPure(chain[i+1:]) { // what follows may wait
 			turn.release()
 		}
@@ -153,10 +155,13 @@ const maxBatchBytes = 4 << 30
 
 // processPortion runs one middleware, and charges what it has added. If the batch may be divided, the
 // middleware may stop at a cut.
-func processPortion(ctx context.Context, middleware connectors.Middleware, batch *message.Batch, mayDivide bool) (*growth.Cut, error) {
+func (r *refuser) processPortion(ctx context.Context, middleware connectors.Middleware, batch *message.Batch, mayDivide bool) (*growth.Cut, error) {
 	meter := growth.MeterOf(middleware)
-	if mayDivide {
-		meter.Start(batch, canEndGrown)
+	switch {
+	case mayDivide && r.takesSmallPortions:
+		meter.Start(batch, growth.PortionBytes, canEndGrown)
+	case mayDivide:
+		meter.Start(batch, growth.LargePortionBytes, canEndLarge)
 	}
 
 	err := middleware.Process(ctx, batch)

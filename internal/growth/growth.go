@@ -10,6 +10,9 @@ import "github.com/mqbridge/mqb/message"
 // hold a few portions although the memory is used up, so they are small.
 const PortionBytes = 1 << 20
 
+// LargePortionBytes replaces PortionBytes before an output or a step for which the size of a batch matters.
+const LargePortionBytes = 16 << 20
+
 // MaxSpareBytes bounds each buffer that a step keeps between batches.
 const MaxSpareBytes = 4 << 20
 
@@ -54,10 +57,11 @@ type Cut struct {
 // GrowthMeter implements Metered.
 func (m *Meter) GrowthMeter() *Meter { return m }
 
-// Start measures one call of the step. canEnd reports whether a portion may end before a message. m may be nil.
-func (m *Meter) Start(batch *message.Batch, canEnd func(batch *message.Batch, end int) bool) {
+// Start measures one call of the step, which may add portionBytes. canEnd reports whether a portion may end before
+// a message. m may be nil.
+func (m *Meter) Start(batch *message.Batch, portionBytes int, canEnd func(batch *message.Batch, end int) bool) {
 	if m != nil {
-		*m = Meter{canEnd: canEnd, limit: 2*batch.Bytes() + PortionBytes} // most steps build a second copy
+		*m = Meter{canEnd: canEnd, limit: 2*batch.Bytes() + portionBytes} // most steps build a second copy
 	}
 }
 

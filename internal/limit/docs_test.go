@@ -106,7 +106,7 @@ var constants = map[string][]string{
 
 	"versions of a route":         {"cluster/catalog/versions.go:MaxVersions", "cluster/catalog/versions.go:maxVersionBytes"},
 	"workers of a partition":      {"connectors/registry.go:maxWorkers"},
-	"growth of a batch in a step": {"internal/growth/growth.go:PortionBytes"},
+	"growth of a batch in a step": {"internal/growth/growth.go:PortionBytes", "internal/growth/growth.go:LargePortionBytes"},
 	"nested columns": {
 		"connectors/format/csv_encoder.go:maxFlatten",
 		"internal/typed/fields/values.go:MaxNestedDepth",

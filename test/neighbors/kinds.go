@@ -2,7 +2,6 @@ package neighbors
 
 import (
 	"compress/gzip"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -50,8 +49,9 @@ var All = []Neighbor{
 	}},
 	{"growing-routes", func(s *street) (routes []badRoute) {
 		input := s.files(1, "jsonl", "raw", "{split: items}", strings.Repeat(`{"note":"`+strings.Repeat("x", 8000)+`","items":[`+strings.Repeat("1,", 49)+"1]}\n", 500))
+		url := s.lockedDatabase()
 		for range 20 {
-			routes = append(routes, stuck(input, 1, s.busyService())...)
+			routes = append(routes, stuck(input, 1, fmt.Sprintf("{sqlx: {url: %q, table: notes, columns: auto, max_connections: 30}}", url))...)
 		}
 
 		return routes
@@ -147,20 +147,26 @@ func (s *street) service(answer http.HandlerFunc) string {
 	return fmt.Sprintf("{http: {url: %q}}", service.URL)
 }
 
-// lockedTable also makes the small route share the neighbor's connections. Readers of the table aren't blocked.
+// lockedDatabase returns a database whose table notes takes no rows. Readers of the table aren't blocked.
+func (s *street) lockedDatabase() (url string) {
+	url = harness.Postgres(s).NewDatabase(s)
+	harness.PostgresExec(s, url, "CREATE TABLE notes (note text, items int); CREATE TABLE small (id bigint)")
+
+	_, err := harness.PostgresConnect(s, url).Exec(s.Context(), "BEGIN; LOCK TABLE notes IN EXCLUSIVE MODE")
+	s.must(err)
+
+	return url
+}
+
+// lockedTable also makes the small route share the neighbor's connections.
 func (s *street) lockedTable() []badRoute {
-	url := harness.Postgres(s).NewDatabase(s)
-	harness.PostgresExec(s, url, "CREATE TABLE notes (note text); CREATE TABLE small (id bigint)")
+	url := s.lockedDatabase()
 	output := func(table string) string {
 		return fmt.Sprintf("{sqlx: {url: %q, table: %s, columns: auto}}", url, table)
 	}
 
 	s.smallOutput = output("small")
 	s.countSmall = func() int { return harness.PostgresValue[int](s, url, "SELECT count(*) FROM small") }
-
-	locker := harness.PostgresConnect(s, url)
-	_, err := locker.Exec(context.WithoutCancel(s.Context()), "BEGIN; LOCK TABLE notes IN EXCLUSIVE MODE")
-	s.must(err)
 
 	return stuck(s.backlog(200, ""), 200, output("notes"))
 }
