@@ -113,9 +113,9 @@ const spreadCapture = `routes:
   capture:
     required_delivery: exactly-once
     input:
-      postgres_cdc: {url: %[1]q, publication: orders, slot_name: %[3]s, consume: capture_all}
+      postgres_cdc: {url: %[1]q, publication: orders, slot_name: %[3]s, consume: capture_all, split_key_change: true}
     output:
-      kafka: {url: %[2]q, topic: %[3]s, partitions: %[4]d, transactions: true}
+      kafka: {url: %[2]q, topic: %[3]s, partitions: %[4]d, transactions: true, partition_key: postgres.key}
       steps: [{debezium: {decimals: string, intervals: string, truncates: false}}]
   load:
     required_delivery: exactly-once
