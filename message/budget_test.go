@@ -159,7 +159,7 @@ func TestRewriteLeavesNoMemoryWithTheMiddleware(t *testing.T) {
 		}
 
 		batch.Append([]byte("ab"), 0, 1)
-		if double(batch) != nil || double(batch) != nil || string(batch.Payload(0)) != "abababab" {
+		if first, second := double(batch), double(batch); first != nil || second != nil || string(batch.Payload(0)) != "abababab" {
 			t.Fatalf("the middleware keeps an arena, or got %q", batch.Payload(0))
 		}
 
