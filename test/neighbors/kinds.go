@@ -50,6 +50,8 @@ var All = []Neighbor{
 	{"growing-routes", func(s *street) (routes []badRoute) {
 		input := s.files(1, "jsonl", "raw", "{split: items}", strings.Repeat(`{"note":"`+strings.Repeat("x", 8000)+`","items":[`+strings.Repeat("1,", 49)+"1]}\n", 500))
 		url := s.lockedDatabase()
+		s.extraMiB = 20 * 5
+
 		for range 20 {
 			routes = append(routes, stuck(input, 1, fmt.Sprintf("{sqlx: {url: %q, table: notes, columns: auto, max_connections: 30}}", url))...)
 		}

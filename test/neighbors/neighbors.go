@@ -38,7 +38,7 @@ type street struct {
 	hook       string // the webhook's address
 	partitions int
 	routes     int
-	// extraMiB is what the manual adds to its formula for large records in compressed files.
+	// extraMiB is what the manual adds to its formula for large records in compressed files, and for portions.
 	extraMiB float64
 	// smallOutput and countSmall are the output of the small route, and the number of its records.
 	smallOutput string
