@@ -346,9 +346,10 @@ func TestABusyRouteLeavesItsNeighborHalfOfTheCPUs(t *testing.T) {
 					running.Go(func() { l.runAll(int64(600 / busy.partitions)) })
 				}
 
-				time.Sleep(30 * time.Millisecond)
+				// The batches of the two routes never end at the same instant, where Go's scheduler would choose their order.
+				time.Sleep(30*time.Millisecond + 500*time.Microsecond)
 				l := w.claim(plain)
-				(&pureRoute{share: node.NewShare(), process: costs(time.Millisecond)}).configure(l, 0)
+				(&pureRoute{share: node.NewShare(), process: costs(time.Millisecond + time.Nanosecond)}).configure(l, 0)
 				took := l.runAll(200)
 
 				// With one CPU it would take 200 ms, and with three 67 ms.
