@@ -28,7 +28,8 @@ type Budget struct {
 	mu      sync.Mutex
 	held    int64
 	closed  bool
-	parts   []*Budget // from For
+	// The results of For form a list. A slice would make the type incomparable.
+	firstPart, nextPart *Budget
 }
 
 // DefaultBudget is the default of --memory. 128 MiB keep two cores busy with batches of
@@ -48,7 +49,7 @@ func (g *Budget) For(holder string) *Budget {
 	if g.isShare {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.parts, part.closed = append(g.parts, part), g.closed
+		g.firstPart, part.nextPart, part.closed = part, g.firstPart, g.closed
 	}
 
 	return part
@@ -70,11 +71,11 @@ func (g *Budget) Close() {
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, part := range g.parts {
+	for part := g.firstPart; part != nil; part = part.nextPart {
 		part.Close()
 	}
 
-	g.closed, g.parts = true, nil
+	g.closed, g.firstPart = true, nil
 	g.spares.acquired.Add(-g.held)
 	g.ledger.Release(g.holder, g.held)
 	g.held = 0

@@ -173,3 +173,13 @@ func TestRewriteLeavesNoMemoryWithTheMiddleware(t *testing.T) {
 
 	whole(t, budget)
 }
+
+func TestClosingAShareEndsThoseOfOtherHolders(t *testing.T) {
+	t.Parallel()
+	g := NewBudget(1000)
+	share := g.Share()
+	take(t, share.For("first"), 100)
+	take(t, share.For("second"), 100)
+	share.Close()
+	whole(t, g)
+}

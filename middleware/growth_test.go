@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -297,7 +298,7 @@ func (c worstCase) check(t *testing.T, step connectors.Middleware) {
 		c.times = appendTimes
 	}
 
-	if allocated -= int(stats.TotalAlloc); allocated > c.times*(size+c.limit) {
+	if allocated -= int(stats.TotalAlloc); allocated > c.times*(size+c.limit)+raceGarbage() {
 		t.Errorf("it allocated %d KiB for %d KiB, more than %d times that and %d KiB", allocated>>10, size>>10, c.times, c.limit>>10)
 	}
 
@@ -403,4 +404,17 @@ func TestABadRecordStopsNoPartitionHoweverLargeItsResult(t *testing.T) {
 			t.Errorf("%.40s: got %v", step, err)
 		}
 	}
+}
+
+// raceGarbage allows for the race detector. It makes sync.Pool drop what it gets, which regexp then allocates again,
+// and it makes slices.Grow allocate twice.
+func raceGarbage() int {
+	info, _ := debug.ReadBuildInfo()
+	for _, setting := range info.Settings {
+		if setting.Key == "-race" {
+			return 512 * mib
+		}
+	}
+
+	return 0
 }

@@ -15,8 +15,11 @@ type pureStep struct {
 	share *spare.Share
 }
 
+// CPUShare is the part of a node's CPUs that belongs to one route.
+type CPUShare = spare.Share
+
 // InTurns marks a middleware that has declared itself pure. One whose methods contradict that stays as it is.
-func InTurns(middleware connectors.Middleware, share *spare.Share) connectors.Middleware {
+func InTurns(middleware connectors.Middleware, share *CPUShare) connectors.Middleware {
 	switch middleware.(type) {
 	case connectors.Holder, connectors.Settler, connectors.Answerer, throttle.Pacer:
 		return middleware
