@@ -186,7 +186,7 @@ func (w *inventory) adoptPlace(ctx context.Context, there, own *Manifest) error 
 		isOtherInput = isOtherInput && sourceOfKey(key) != sourceOfKey(w.key)
 	}
 
-	// Other inputs name a source for each file or topic, so a new name is no surprise there.
+	// Other inputs name a source for each file or topic, so a new name is expected there.
 	if isOtherInput && w.isChanging && w.claim.Log != nil {
 		w.claim.Log.Warn("existing parts are from another input, or one with other partitions: no record is skipped, so some may be written twice",
 			"place", w.place.String(), logging.Surprise)

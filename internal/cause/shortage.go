@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Shortages has the waits of a run for what the routes of a node share, such as memory. It has no timer: whoever
-// wants to know asks Longest. It is safe for concurrent use.
+// Shortages has the waits of a run for what the routes of a node share, such as memory. It has no timer: the status
+// calls Longest. It is safe for concurrent use.
 type Shortages struct {
 	mu    sync.Mutex
 	waits []*shortage // the oldest first
@@ -62,7 +62,7 @@ func (s *Shortages) Longest() (why Cause, since time.Time) {
 func RouteHolder(route string) string { return "route " + route }
 
 // IsOwnShortage reports whether a route waits for what it mostly holds itself. That is how a slow output holds back
-// its input, and is no trouble.
+// its input, and is normal.
 func (c Cause) IsOwnShortage(route string) bool {
 	return c.IsShortage() && (c.Holder == "" || c.Holder == RouteHolder(route))
 }
