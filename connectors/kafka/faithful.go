@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -22,7 +23,7 @@ const (
 	propertyPartition = faithful.Prefix + "kafka.partition"
 	// propertyNullHeaders is a nullHeaders. A record without null headers doesn't have it.
 	propertyNullHeaders = faithful.Prefix + "kafka.null_headers"
-	// propertySettings has the settings of the topic that differ from usualConfig. Only a backup needs it.
+	// propertySettings has the settings of the topic that differ from kafkatopic.Usual. Only a backup needs it.
 	propertySettings = faithful.Prefix + "kafka.settings"
 )
 
@@ -88,10 +89,10 @@ func (r *reader) readStoredSettings(ctx context.Context) error {
 	config, err := r.source.readConfig(ctx, r.name)
 	if isDenied(err) {
 		r.claim.Log.Warn("kafka: can't read the settings of the topic, so a restore will keep its records forever (allow DescribeConfigs)", "topic", r.name, logging.Surprise)
-		config, err = topicConfig{retentionTime: forever}, nil
+		config, err = kafkatopic.Settings{kafkatopic.RetentionTime: kafkatopic.Forever}, nil
 	}
 
-	r.settings = config.encode()
+	r.settings = config.Encode()
 	return err
 }
 

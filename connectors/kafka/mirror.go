@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -43,7 +44,7 @@ type mirror struct {
 // topicShape describes the topic that records come from. It is zero if that is unknown.
 type topicShape struct {
 	partitions int32
-	config     topicConfig
+	config     kafkatopic.Settings
 	// identity is set for a topic that exists now.
 	identity string
 	// oldest is the time of a record of a backup.
@@ -171,7 +172,7 @@ func (w *writer) noteStoredShape(b *message.Batch, m int, target string) {
 		}
 
 		settings, _ := b.Meta(m, propertySettings)
-		shape := &topicShape{partitions: partitions, config: decodeConfig(settings)}
+		shape := &topicShape{partitions: partitions, config: kafkatopic.Decode(settings)}
 		if millis, ok := faithful.Number(b, m, faithful.Timestamp); ok {
 			shape.oldest = time.UnixMilli(millis)
 		}
@@ -239,21 +240,21 @@ func (s *sink) newTopicSettings(ctx context.Context, admin *kadm.Client, name st
 		return nil, err
 	}
 
-	defaults := topicConfig{}
+	defaults := kafkatopic.Settings{}
 	for setting, value := range answers[name].Configs {
 		defaults[setting] = value.MaybeValue()
 	}
 
 	config := shape.config
 	if config == nil && s.mirror.isExact {
-		config = topicConfig{retentionTime: forever, retentionBytes: forever}
+		config = kafkatopic.Settings{kafkatopic.RetentionTime: kafkatopic.Forever, kafkatopic.RetentionBytes: kafkatopic.Forever}
 	}
 
-	settings := config.forCopy(defaults, s.mirror.isExact)
-	if s.hasExpired(shape.oldest, config.retains(retentionTime)) {
-		settings[retentionTime] = new(forever)
+	settings := config.ForCopy(defaults, s.mirror.isExact)
+	if s.hasExpired(shape.oldest, config.Retains(kafkatopic.RetentionTime)) {
+		settings[kafkatopic.RetentionTime] = new(kafkatopic.Forever)
 		s.warnOnce(log, name, "kafka: the backup is older than the retention of its topic, so the new topic keeps records forever (set retention.ms when they may go)",
-			"retention.ms", config[retentionTime])
+			"retention.ms", config[kafkatopic.RetentionTime])
 	}
 
 	return settings, nil
@@ -273,12 +274,12 @@ func (w *writer) warnOfExpiry(first *kgo.Record, topic topicSettings) {
 }
 
 // compareSettings names the settings by which a topic would lose records. It changes none.
-func (s *sink) compareSettings(name string, shape topicShape, target topicConfig, log *slog.Logger) {
+func (s *sink) compareSettings(name string, shape topicShape, target kafkatopic.Settings, log *slog.Logger) {
 	if shape.config == nil || target == nil {
 		return
 	}
 
-	if losses := shape.config.lossesIn(target); len(losses) > 0 {
+	if losses := append(shape.config.LossesIn(target), shape.config.RefusalsIn(target)...); len(losses) > 0 {
 		s.warnOnce(log, name, "kafka: the topic may lose records that its source has (change these settings with kafka-configs.sh)", "settings", strings.Join(losses, "; "))
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 )
 
 // mirrorsTopic has a record for each topic of its cluster that an exact mirror fills. A faithful copy adds nothing
@@ -91,7 +92,7 @@ func (s *sink) writeMirrorMarks(ctx context.Context, marks []*kgo.Record) error 
 
 	if _, err := s.describeNamed(ctx, mirrorsTopic); err != nil {
 		state := connectors.OwnState{Name: mirrorsTopic}
-		if err := dial.CreateStateTopic(ctx, client, state, 1, map[string]string{cleanupPolicy: "compact"}); err != nil {
+		if err := dial.CreateStateTopic(ctx, client, state, 1, map[string]string{kafkatopic.CleanupPolicy: "compact"}); err != nil {
 			return err
 		}
 	}

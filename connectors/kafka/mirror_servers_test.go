@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -53,7 +54,7 @@ func (l *sharedLog) await(t *testing.T, text string) {
 	})
 }
 
-func describeCopy(t *testing.T, b *harness.KafkaBroker, topic string) (partitions int, config topicConfig, err error) {
+func describeCopy(t *testing.T, b *harness.KafkaBroker, topic string) (partitions int, config kafkatopic.Settings, err error) {
 	t.Helper()
 	s := newTestSource(t, b, topic)
 	defer s.Close()
@@ -136,18 +137,18 @@ func TestAMirrorFollowsTopicsThatAppearGrowAndVanish(t *testing.T) {
 	}
 
 	log.await(t, "no topic matches")
-	b.CreateTopic(t, copyOf(kept), 1, retentionTime, "3600000")
-	b.CreateTopic(t, orders, 2, retentionTime, forever, maxMessageBytes, "3000000", timestampType, "LogAppendTime")
+	b.CreateTopic(t, copyOf(kept), 1, kafkatopic.RetentionTime, "3600000")
+	b.CreateTopic(t, orders, 2, kafkatopic.RetentionTime, kafkatopic.Forever, kafkatopic.MaxMessageBytes, "3000000", kafkatopic.TimestampType, "LogAppendTime")
 	produceKeyed(t, b, orders, 2)
-	b.CreateTopic(t, users, 3, cleanupPolicy, "compact", tombstoneTime, "1000000")
+	b.CreateTopic(t, users, 3, kafkatopic.CleanupPolicy, "compact", kafkatopic.TombstoneTime, "1000000")
 	produceKeyed(t, b, users, 1)
 	b.CreateTopic(t, kept, 1)
 	for _, topic := range []string{orders, users, kept} {
 		awaitEqual(t, b, topic, copyOf(topic))
 		_, source, _ := describeCopy(t, b, topic)
 		_, target, _ := describeCopy(t, b, copyOf(topic))
-		if isEqual := source.encode() == target.encode(); isEqual != (topic != kept) {
-			t.Errorf("%s has %s, and its copy %s", topic, source.encode(), target.encode())
+		if isEqual := source.Encode() == target.Encode(); isEqual != (topic != kept) {
+			t.Errorf("%s has %s, and its copy %s", topic, source.Encode(), target.Encode())
 		}
 	}
 
@@ -200,7 +201,7 @@ func openMirror(t *testing.T, b *harness.KafkaBroker, from, to string, likeSourc
 func TestOnlyLikeSourceMakesACopyDeleteMore(t *testing.T) {
 	t.Parallel()
 	b := harness.Kafka(t)
-	topic := b.Topic(t, 3, cleanupPolicy, "compact", retentionTime, "60000", maxMessageBytes, "2000000")
+	topic := b.Topic(t, 3, kafkatopic.CleanupPolicy, "compact", kafkatopic.RetentionTime, "60000", kafkatopic.MaxMessageBytes, "2000000")
 	for likeSource, want := range map[bool]string{
 		true:  "3 cleanup.policy=compact&max.message.bytes=2000000&retention.ms=60000",
 		false: "3 max.message.bytes=2000000&retention.ms=-1",
@@ -210,8 +211,8 @@ func TestOnlyLikeSourceMakesACopyDeleteMore(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if partitions, config, err := describeCopy(t, b, to); fmt.Sprint(partitions, " ", config.encode()) != want {
-			t.Errorf("like_source %v: %d %s, %v", likeSource, partitions, config.encode(), err)
+		if partitions, config, err := describeCopy(t, b, to); fmt.Sprint(partitions, " ", config.Encode()) != want {
+			t.Errorf("like_source %v: %d %s, %v", likeSource, partitions, config.Encode(), err)
 		}
 	}
 }
@@ -282,7 +283,7 @@ func TestARestoreCreatesTopicsFromItsMessages(t *testing.T) {
 		}
 
 		partitions, config, err := describeCopy(t, b, prefix+step.topic)
-		if got := fmt.Sprint(used, " of ", partitions, " ", config.encode()); got != step.want {
+		if got := fmt.Sprint(used, " of ", partitions, " ", config.Encode()); got != step.want {
 			t.Errorf("%+v: %s, %v", step, got, err)
 		}
 	}

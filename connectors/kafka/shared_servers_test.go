@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -19,12 +20,12 @@ import (
 
 func raiseLimit(t *testing.T, b *harness.KafkaBroker, s *sink) {
 	t.Helper()
-	if _, err := b.Admin(t).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: maxMessageBytes, Value: new("100000")}}, s.config.Topic); err != nil {
+	if _, err := b.Admin(t).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: kafkatopic.MaxMessageBytes, Value: new("100000")}}, s.config.Topic); err != nil {
 		t.Fatal(err)
 	}
 
 	harness.Eventually(t, time.Minute, func() error {
-		if config, err := s.readConfig(t.Context(), s.config.Topic); config.maxBytes() != 100_000 {
+		if config, err := s.readConfig(t.Context(), s.config.Topic); config.MaxBytes() != 100_000 {
 			return errors.Join(err, errors.New("the limit is the old one"))
 		}
 
@@ -39,7 +40,7 @@ func TestASharedProducerFollowsARaisedLimit(t *testing.T) {
 
 	t.Run("with transactions", func(t *testing.T) {
 		t.Parallel()
-		s := sharingSink(t, b, b.Topic(t, 1, maxMessageBytes, "5000"), route.Spec{})
+		s := sharingSink(t, b, b.Topic(t, 1, kafkatopic.MaxMessageBytes, "5000"), route.Spec{})
 		neighbor, run := startRun(t, s, "neighbor", 1), startRun(t, s, "large", 1)
 		if err := run.commit(t.Context(), payloads("a", large)); !slices.Equal(refusedRows(err), []int{1}) {
 			t.Fatal(err)
@@ -57,7 +58,7 @@ func TestASharedProducerFollowsARaisedLimit(t *testing.T) {
 
 	t.Run("without", func(t *testing.T) {
 		t.Parallel()
-		s := newTestSink(t, b.Addr, b.Topic(t, 1, maxMessageBytes, "5000"))
+		s := newTestSink(t, b.Addr, b.Topic(t, 1, kafkatopic.MaxMessageBytes, "5000"))
 		w := mustOpenSink(t, s)
 		if err := w.Write(t.Context(), payloads(large), 0, 1); !slices.Equal(refusedRows(err), []int{0}) {
 			t.Fatal(err)

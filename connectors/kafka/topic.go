@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 )
 
 // topicSettings is what a writer has found out about a topic.
@@ -102,17 +102,11 @@ func (s *sink) batchLimit(name string) int32 {
 func (s *sink) rereadLimit(ctx context.Context, name string) error {
 	config, err := s.readConfig(ctx, name)
 	if topic := s.topics.get(name); err == nil && topic.partitions > 0 {
-		topic.maxBytes = config.maxBytes()
+		topic.maxBytes = config.MaxBytes()
 		s.topics.put(name, topic)
 	}
 
 	return err
-}
-
-// maxBytes is 0 if the limit is unknown.
-func (c topicConfig) maxBytes() int32 {
-	limit, _ := strconv.ParseInt(c[maxMessageBytes], 10, 32)
-	return int32(limit)
 }
 
 // leavesSizeToBroker reports whether the client can't tell if a record fits, since it measures records
@@ -192,9 +186,9 @@ func (s *sink) lookUpTopic(ctx context.Context, name string, request topicReques
 	}
 
 	s.compareSettings(name, shape, config, log)
-	topic := topicSettings{partitions: int32(len(info.leaders)), maxBytes: config.maxBytes(), isAppendTime: config[timestampType] == "LogAppendTime"}
+	topic := topicSettings{partitions: int32(len(info.leaders)), maxBytes: config.MaxBytes(), isAppendTime: config[kafkatopic.TimestampType] == "LogAppendTime"}
 	if config != nil {
-		topic.retention = config.retains(retentionTime)
+		topic.retention = config.Retains(kafkatopic.RetentionTime)
 	}
 
 	s.topics.put(name, topic)

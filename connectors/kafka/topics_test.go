@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -53,8 +54,8 @@ func FuzzParseSelection(f *testing.F) {
 	})
 }
 
-func configWith(pairs ...string) topicConfig {
-	config := maps.Clone(usualConfig)
+func configWith(pairs ...string) kafkatopic.Settings {
+	config := maps.Clone(kafkatopic.Usual)
 	for pair := range slices.Chunk(pairs, 2) {
 		config[pair[0]] = pair[1]
 	}
@@ -63,34 +64,34 @@ func configWith(pairs ...string) topicConfig {
 }
 
 func TestACopyKeepsAllThatItsSourceKeeps(t *testing.T) {
-	var configs []topicConfig
+	var configs []kafkatopic.Settings
 	for _, policy := range []string{"delete", "compact", "compact,delete"} {
-		for _, retention := range []string{"1000", "604800000", forever} {
-			for _, size := range []string{"1000", "99999999", forever} {
-				configs = append(configs, configWith(cleanupPolicy, policy, retentionTime, retention, retentionBytes, size, maxMessageBytes, strings.Trim(size, "-")+"0"))
+		for _, retention := range []string{"1000", "604800000", kafkatopic.Forever} {
+			for _, size := range []string{"1000", "99999999", kafkatopic.Forever} {
+				configs = append(configs, configWith(kafkatopic.CleanupPolicy, policy, kafkatopic.RetentionTime, retention, kafkatopic.RetentionBytes, size, kafkatopic.MaxMessageBytes, strings.Trim(size, "-")+"0"))
 			}
 		}
 	}
 
 	for _, source := range configs {
-		if restored := decodeConfig([]byte(source.encode())); !maps.Equal(restored, source) {
+		if restored := kafkatopic.Decode([]byte(source.Encode())); !maps.Equal(restored, source) {
 			t.Errorf("a backup turns %v into %v", source, restored)
 		}
 
 		for _, defaults := range configs {
 			for _, isExact := range []bool{true, false} {
 				created := maps.Clone(defaults)
-				for name, value := range source.forCopy(defaults, isExact) {
+				for name, value := range source.ForCopy(defaults, isExact) {
 					created[name] = *value
 				}
 
 				switch {
 				case isExact && !maps.Equal(created, source):
 					t.Fatalf("the exact copy of %v has %v", source, created)
-				case !defaults.compacts() && source.lossesIn(created) != nil:
-					t.Fatalf("the copy of %v has %v: %v", source, created, source.lossesIn(created))
-				case !isExact && defaults.lossesIn(created) != nil:
-					t.Fatalf("the copy of %v keeps less than by default: %v", source, defaults.lossesIn(created))
+				case !defaults.Compacts() && source.LossesIn(created) != nil, source.RefusalsIn(created) != nil:
+					t.Fatalf("the copy of %v has %v: %v", source, created, source.LossesIn(created))
+				case !isExact && (defaults.LossesIn(created) != nil || defaults.RefusalsIn(created) != nil):
+					t.Fatalf("the copy of %v keeps less than by default: %v", source, defaults.LossesIn(created))
 				}
 			}
 		}
@@ -98,17 +99,17 @@ func TestACopyKeepsAllThatItsSourceKeeps(t *testing.T) {
 }
 
 func TestSettingsThatLoseRecordsAreNamed(t *testing.T) {
-	compacted := configWith(cleanupPolicy, "compact")
-	for want, pair := range map[string][2]topicConfig{
-		"": {compacted, configWith(retentionTime, forever)},
-		"retention.ms is 604800000, but -1 in the source":         {configWith(retentionTime, forever), usualConfig},
-		"retention.bytes is 5, but -1 in the source":              {usualConfig, configWith(retentionBytes, "5")},
-		"cleanup.policy is delete, but compact in the source":     {compacted, usualConfig},
-		"cleanup.policy is compact, but delete in the source":     {usualConfig, compacted},
-		"delete.retention.ms is 1, but 86400000 in the source":    {compacted, configWith(cleanupPolicy, "compact", tombstoneTime, "1")},
-		"max.message.bytes is 1048588, but 5000000 in the source": {configWith(maxMessageBytes, "5000000"), usualConfig},
+	compacted := configWith(kafkatopic.CleanupPolicy, "compact")
+	for want, pair := range map[string][2]kafkatopic.Settings{
+		"": {compacted, configWith(kafkatopic.RetentionTime, kafkatopic.Forever)},
+		"retention.ms is 604800000, but -1 in the source":         {configWith(kafkatopic.RetentionTime, kafkatopic.Forever), kafkatopic.Usual},
+		"retention.bytes is 5, but -1 in the source":              {kafkatopic.Usual, configWith(kafkatopic.RetentionBytes, "5")},
+		"cleanup.policy is delete, but compact in the source":     {compacted, kafkatopic.Usual},
+		"cleanup.policy is compact, but delete in the source":     {kafkatopic.Usual, compacted},
+		"delete.retention.ms is 1, but 86400000 in the source":    {compacted, configWith(kafkatopic.CleanupPolicy, "compact", kafkatopic.TombstoneTime, "1")},
+		"max.message.bytes is 1048588, but 5000000 in the source": {configWith(kafkatopic.MaxMessageBytes, "5000000"), kafkatopic.Usual},
 	} {
-		if got := strings.Join(pair[0].lossesIn(pair[1]), "; "); got != want {
+		if got := strings.Join(append(pair[0].LossesIn(pair[1]), pair[0].RefusalsIn(pair[1])...), "; "); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 // own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
-	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "version", "wait", "wording"},
-	{"combine", "fault", "growth", "memory", "message", "panics", "throttle"},
+	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "kafkatopic", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "version", "wait", "wording"},
+	{"combine", "copycheck", "fault", "growth", "memory", "message", "panics", "throttle"},
 	{"displaced", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},
