@@ -23,10 +23,14 @@ const (
 	MaxTimeAhead     = "message.timestamp.after.max.ms"
 	MaxTimeBehind    = "message.timestamp.before.max.ms"
 	TimestampType    = "message.timestamp.type"
+	Compression      = "compression.type"
 )
 
 // Forever turns a retention off, and Unlimited is the largest number of the other settings.
 const Forever, Unlimited = "-1", "9223372036854775807"
+
+// AsProduced is the compression.type with which a topic stores batches as it gets them.
+const AsProduced = "producer"
 
 // Settings has settings by their names in Kafka. It is nil if they can't be read.
 type Settings map[string]string
@@ -36,6 +40,7 @@ type Settings map[string]string
 var Usual = Settings{
 	CleanupPolicy: "delete", RetentionTime: "604800000", RetentionBytes: Forever, TombstoneTime: "86400000",
 	MinCompactionLag: "0", MaxCompactionLag: Unlimited, MaxMessageBytes: "1048588", MaxTimeAhead: "3600000",
+	Compression: AsProduced,
 }
 
 // Amount returns a number of which more keeps or accepts more.
