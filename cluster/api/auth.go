@@ -61,6 +61,9 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/dlq/blocking":  auth.Operate,
 	"POST /v1/routes/{route}/dlq/set-aside": auth.Operate,
 	"POST /v1/routes/{route}/preview":       auth.Operate,
+
+	// A check of a copy reads all records, and passes on the errors of their servers.
+	"GET /v1/routes/{route}/verify": auth.Operate,
 }
 
 // lifelinePattern needs Admin, like all that only nodes do. It changes nothing, so it isn't audited.

@@ -116,7 +116,7 @@ func (s *Server) runDoctor(r *http.Request) (any, error) {
 
 // runChecks checks the cluster. Without the coordinator, it has only the quorum and what the nodes themselves know.
 func (s *Server) runChecks(ctx context.Context) []Check {
-	var members, states, nodes, storage, stores, ownState, routes []Check
+	var members, states, nodes, storage, stores, ownState, routes, copies []Check
 	var wg panics.WaitGroup // some checks run connectors
 	ownVitals := sync.OnceValue(func() map[string]Vitals { return s.measureSelf(ctx) })
 	wg.Go(func() { ownVitals() })
@@ -138,9 +138,10 @@ func (s *Server) runChecks(ctx context.Context) []Check {
 	wg.Go(func() { stores = s.checkStores(ctx) })
 	wg.Go(func() { ownState = s.checkOwnState(ctx) })
 	wg.Go(func() { routes = s.checkRoutes(ctx) })
+	wg.Go(func() { copies = s.checkCopies(ctx) })
 	wg.Wait()
 
-	return slices.Concat(members, states, nodes, storage, stores, ownState, routes)
+	return slices.Concat(members, states, nodes, storage, stores, ownState, routes, copies)
 }
 
 func (s *Server) checkWithoutCoordinator(ctx context.Context, err error) []Check {
@@ -200,6 +201,7 @@ const (
 	checkStore       = "checkpoint-store"
 	checkDurability  = "durability"
 	checkRoute       = "route"
+	checkCopy        = "copy"
 	checkFields      = "fields"
 	checkTinyWrites  = "tiny-writes"
 	checkSlot        = "slot"
@@ -211,7 +213,7 @@ const (
 
 var checkOrder = []string{
 	checkQuorum, checkState, checkCoordinator, checkOutage, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkPanics, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkFields, checkSlot,
+	checkLease, checkClock, checkVersions, checkDisk, checkPanics, checkLoad, checkStore, checkDurability, checkRoutesFile, checkRoute, checkCopy, checkFields, checkSlot,
 	checkTinyWrites, checkTables, checkDefaults, checkNames, checkScale,
 }
 

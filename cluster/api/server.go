@@ -114,6 +114,8 @@ type Server struct {
 	requestSlots            chan struct{}
 	lags                    lagMeter
 	syncSlots, previewSlots chan struct{}
+	quickSlots              chan struct{}
+	isVerifying             atomic.Bool
 }
 
 // New returns a server. It need not be closed.
@@ -131,7 +133,7 @@ func New(cfg Config) *Server {
 	}
 
 	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),
-		syncSlots: make(chan struct{}, maxSyncReads), previewSlots: make(chan struct{}, maxPreviews)}
+		syncSlots: make(chan struct{}, maxSyncReads), previewSlots: make(chan struct{}, maxPreviews), quickSlots: make(chan struct{}, maxQuickChecks)}
 }
 
 // HTTP returns an HTTP server with limits for time, size and connections. The caller starts
@@ -243,6 +245,7 @@ func (s *Server) Handler() http.Handler {
 
 	s.handleDLQ(mux)
 	mux.HandleFunc("GET /v1/backup", s.writeBackup)
+	mux.HandleFunc("GET /v1/routes/{route}/verify", s.serveVerify)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, &Error{Message: fmt.Sprintf("unknown call %s %s", r.Method, r.URL.Path), Code: CodeNotFound})
 	})

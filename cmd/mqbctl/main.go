@@ -131,7 +131,7 @@ Exit codes:
 	root.AddCommand(
 		routes.ApplyCommand(c), routes.DeleteCommand(c), routes.VersionsCommand(c), routes.RollbackCommand(c),
 		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.TestCommand(c), routes.SchemaCommand(c),
-		run.Command(c), copycmd.Command(c), synccmd.Command(c), synccmd.VerifyCommand(c),
+		run.Command(c), copycmd.Command(c), synccmd.Command(c), routes.WithRouteForm(c, synccmd.VerifyCommand(c)),
 		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), inspect.DoctorCommand(c),
 		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
 		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.TriggerCommand(c),

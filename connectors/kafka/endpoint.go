@@ -79,7 +79,7 @@ func (e *endpoint) sharedClient() (*kgo.Client, error) {
 	}
 
 	if e.client == nil {
-		c, err := dial.Client(e.settings.dial)
+		c, err := dial.Client(e.settings.dial, kgo.MaxDecompressBatchBytes(unpackLimit(e.spec.MaxRecordBytes)))
 		if err != nil {
 			return nil, e.wrapError("connect", connectors.Permanent(err, ""))
 		}

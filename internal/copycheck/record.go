@@ -1,6 +1,7 @@
 package copycheck
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -13,6 +14,11 @@ type Content struct {
 	Time int64
 }
 
+// sum is a hash of all parts but the key.
+func (c Content) sum() uint64 {
+	return c.Value ^ bits.RotateLeft64(c.Headers, 21) ^ uint64(c.Time)*0x9e3779b97f4a7c15 // #nosec G115 -- a hash
+}
+
 // Record is a record of a log.
 type Record struct {
 	Content
@@ -20,8 +26,6 @@ type Record struct {
 	Offset int64
 	// StoredBytes is this record's share of its batch in a broker's log, which retention.bytes counts. It is 0 in a backup.
 	StoredBytes int32
-	// FollowsHole means that compaction has removed records between the previous one and this one, or may have.
-	FollowsHole bool
 }
 
 // null is the hash of a null key or value.
@@ -49,4 +53,16 @@ func hashOf(data []byte, seed uint64) uint64 {
 	}
 
 	return xxh3.HashSeed(data, seed) | 1
+}
+
+// differencesFrom names the parts in which two records differ.
+func (c Content) differencesFrom(other Content) (parts []string) {
+	names := [...]string{"key", "value", "headers", "time"}
+	for i, differs := range [...]bool{c.Key != other.Key, c.Value != other.Value, c.Headers != other.Headers, c.Time != other.Time} {
+		if differs {
+			parts = append(parts, names[i])
+		}
+	}
+
+	return parts
 }

@@ -1,5 +1,7 @@
 package copycheck
 
+import "fmt"
+
 // Kind says what a Finding is about.
 type Kind string
 
@@ -39,6 +41,18 @@ type Finding struct {
 }
 
 func (f Finding) Error() string { return f.Text }
+
+// String returns the text after its topic and partition.
+func (f Finding) String() string {
+	switch {
+	case f.Topic == "":
+		return f.Text
+	case f.Partition == nil:
+		return f.Topic + ": " + f.Text
+	}
+
+	return fmt.Sprintf("%s-%d: %s", f.Topic, *f.Partition, f.Text)
+}
 
 // Report is the result of a check.
 type Report struct {

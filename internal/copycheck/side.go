@@ -57,3 +57,17 @@ type Cursor interface {
 
 // ErrOvertaken means that the records at a cursor were deleted before it read them.
 var ErrOvertaken = errors.New("the records were deleted while they were read")
+
+// ErrOpenTransaction means that a cursor can't reach the end of its bounds until a producer commits or aborts.
+var ErrOpenTransaction = errors.New("a transaction is open")
+
+// TrimmedLog is a Log that can tell its start again after ErrOvertaken.
+type TrimmedLog interface {
+	Start(ctx context.Context) (int64, error)
+}
+
+// HoleFinder is a Cursor of a log that may be compacted.
+type HoleFinder interface {
+	// HasSeenHole reports whether compaction has removed records from what the cursor has read.
+	HasSeenHole() bool
+}

@@ -25,7 +25,7 @@ var floors = [][]string{
 	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget", "recordmove", "restored", "seekfrom"},
 	{"crypt", "folders", "replica", "tracing", "typed"},
 	{"connectors", "middleware"},
-	{"actors"},
+	{"actors", "routecheck"},
 	{"cluster"},
 	{"."},
 	{"daemon"},

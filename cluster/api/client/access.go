@@ -123,6 +123,10 @@ func (a Access) Peer() func(ctx context.Context, address, path string) (*http.Re
 			return nil, err
 		}
 
+		if _, ok := ctx.Deadline(); ok {
+			c.Timeout = 0 // the caller knows how long its call may take
+		}
+
 		req.Close = true
 		return c.Do(req)
 	}

@@ -57,7 +57,7 @@ Records stop before a lookup, whose requests may have effects, unless you add --
 				return err
 			}
 
-			spec, err := readPreviewRoute(c, args[0], strings.Join(args[1:], ""))
+			spec, err := readOneRoute(c, args[0], strings.Join(args[1:], ""))
 			if err != nil {
 				return err
 			}
@@ -87,8 +87,8 @@ func (o *previewOptions) check() error {
 	return &api.Error{Message: problem, Code: api.CodeUsage}
 }
 
-// readPreviewRoute returns the route with a name, or the only one of the file.
-func readPreviewRoute(c *cli.App, path, name string) (*route.Spec, error) {
+// readOneRoute returns the route with a name, or the only one of the file.
+func readOneRoute(c *cli.App, path, name string) (*route.Spec, error) {
 	file, text, err := c.ReadFile(path)
 	if err != nil {
 		return nil, err

@@ -63,7 +63,7 @@ If the sync has --on-inexact round, give it here and to sync finish too.`,
 	f := cmd.Flags()
 	f.BoolVar(&options.Repairs, "repair", false, "write and delete the rows of TARGET that differ, and compare them again")
 	f.IntVar(&options.Listed, "limit", verify.DefaultListed, "how many keys to print for each table")
-	f.DurationVar(&options.Patience, "patience", verify.DefaultPatience, "how long to wait for a sync whose position doesn't move")
+	f.DurationVar(&options.Patience, "patience", verify.DefaultPatience, "how long to wait for a sync or a route whose position doesn't move")
 	return cmd
 }
 

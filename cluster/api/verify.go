@@ -1,0 +1,184 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/routecheck"
+	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/message"
+)
+
+const (
+	// verifyMemory is what a check of a copy may hold on a node. It doesn't take it from the routes.
+	verifyMemory = 64 << 20
+	// heartbeatInterval is the time between two spaces that keep the connection of a long check open.
+	heartbeatInterval = 10 * time.Second
+	// noTimeout lets a check take as long as its client waits.
+	noTimeout = 365 * 24 * time.Hour
+)
+
+type (
+	// CopyReport is the result of a check of a Kafka mirror, backup or restore.
+	CopyReport = copycheck.Report
+	// CopyFinding is a difference, or something that wasn't compared.
+	CopyFinding = copycheck.Finding
+	// CopyFindingKind says what a CopyFinding is about.
+	CopyFindingKind = copycheck.Kind
+)
+
+// VerifyRequest has the parameters of GET /v1/routes/{route}/verify.
+type VerifyRequest struct {
+	// Quick reads only settings and the ends of the partitions. With SkipLag, it accepts a target that lacks the newest records.
+	Quick, SkipLag bool
+	// Moved lets the target have records of other producers.
+	Moved bool
+	// BackupOnly checks a backup without Kafka.
+	BackupOnly bool
+	// Patience is how long the target may stay behind without progress.
+	Patience time.Duration
+}
+
+// VerifyAnswer has one of its fields. The status is sent before the check begins, so it can't tell of a failure.
+type VerifyAnswer struct {
+	Report *CopyReport `json:"report,omitempty"`
+	Error  *Error      `json:"error,omitempty"`
+}
+
+func (req *VerifyRequest) switches() map[string]*bool {
+	return map[string]*bool{"quick": &req.Quick, "skip_lag": &req.SkipLag, "moved": &req.Moved, "backup_only": &req.BackupOnly}
+}
+
+// Query returns the request as the query of a URL.
+func (req *VerifyRequest) Query() string {
+	query := url.Values{"patience": {req.Patience.String()}}
+	for name, value := range req.switches() {
+		query.Set(name, strconv.FormatBool(*value))
+	}
+
+	return query.Encode()
+}
+
+func parseVerifyRequest(query url.Values) (req VerifyRequest, err error) {
+	for name, value := range req.switches() {
+		if *value, err = parseBool(query, name); err != nil {
+			return req, err
+		}
+	}
+
+	if req.Patience = copycheck.DefaultPatience; query.Has("patience") {
+		req.Patience, err = time.ParseDuration(query.Get("patience"))
+	}
+
+	if err != nil || req.Patience < 0 || req.SkipLag && !req.Quick {
+		return req, &Error{Message: "patience must be a duration such as 10s, and skip_lag needs quick", Code: CodeUsage}
+	}
+
+	return req, nil
+}
+
+// serveVerify may take hours. Until its answer it sends spaces, which JSON ignores.
+func (s *Server) serveVerify(w http.ResponseWriter, r *http.Request) {
+	req, err := parseVerifyRequest(r.URL.Query())
+	isLocal, localErr := parseBool(r.URL.Query(), "local")
+	if s.signAnswer(w); err != nil || localErr != nil {
+		writeError(w, AsError(errors.Join(err, localErr)))
+		return
+	}
+
+	answers := make(chan VerifyAnswer, 1)
+	go func() {
+		report, err := s.verifyRoute(r.Context(), r.PathValue("route"), req, isLocal)
+		if err != nil {
+			answers <- VerifyAnswer{Error: AsError(err)}
+		} else {
+			answers <- VerifyAnswer{Report: &report}
+		}
+	}()
+
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	for heartbeats := time.Tick(heartbeatInterval); ; {
+		extendDeadlines(w, heartbeatInterval)
+		select {
+		case answer := <-answers:
+			_ = json.NewEncoder(w).Encode(answer) // fails only if the client is gone
+			return
+		case <-heartbeats:
+			_, _ = io.WriteString(w, " ")
+			_ = http.NewResponseController(w).Flush()
+		}
+	}
+}
+
+// verifyRoute asks a node that runs the route, unless isLocal.
+func (s *Server) verifyRoute(ctx context.Context, name string, req VerifyRequest, isLocal bool) (_ CopyReport, err error) {
+	defer s.catchPanic(&err)
+
+	if isLocal {
+		return s.verifyHere(ctx, name, req)
+	}
+
+	answer, err := callAtRoute(ctx, s, name, routePath(name)+"/verify?local=true&"+req.Query(), noTimeout, func() (VerifyAnswer, error) {
+		report, err := s.verifyHere(ctx, name, req)
+		return VerifyAnswer{Report: &report}, err
+	})
+	switch {
+	case answer.Error != nil:
+		return CopyReport{}, answer.Error
+	case answer.Report == nil:
+		return CopyReport{}, err
+	}
+
+	return *answer.Report, err
+}
+
+func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest) (CopyReport, error) {
+	_, spec, err := s.cfg.Catalog.Spec(ctx, name)
+	if err != nil {
+		return CopyReport{}, err
+	}
+
+	release, err := s.takeVerifySlot(ctx, req.Quick)
+	if err != nil {
+		return CopyReport{}, err
+	}
+	defer release()
+
+	check := routecheck.Check{IsBackupOnly: req.BackupOnly, Options: copycheck.Options{
+		IsQuick: req.Quick, SkipsLag: req.SkipLag, HasMoved: req.Moved, Patience: req.Patience, Memory: verifyMemory,
+	}}
+	check.Registry, check.Env = s.cfg.Catalog.Connectors()
+	check.Env.Budget = message.NewBudget(verifyMemory) // a route with a slow output may hold the whole budget of the node
+	report, err := check.Run(ctx, spec)
+	if errors.Is(err, routecheck.ErrRefused) {
+		err = &Error{Message: err.Error(), Code: CodeRefused}
+	}
+
+	return report, err
+}
+
+// takeVerifySlot lets quick checks wait for each other. They don't wait for a full one, which may take hours.
+func (s *Server) takeVerifySlot(ctx context.Context, isQuick bool) (release func(), err error) {
+	if isQuick {
+		if wait.Send(ctx, s.quickSlots, struct{}{}) != nil {
+			return nil, &Error{Message: "other checks wait for the servers of their routes", Code: CodeUnreachable, Hint: "try again"}
+		}
+
+		return func() { <-s.quickSlots }, nil
+	}
+
+	if !s.isVerifying.CompareAndSwap(false, true) {
+		return nil, &Error{Message: fmt.Sprintf("node %s already verifies a route", s.cfg.Node), Code: CodeRefused, Hint: "wait for it, or verify the route's file"}
+	}
+
+	return func() { s.isVerifying.Store(false) }, nil
+}

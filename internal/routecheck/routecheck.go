@@ -1,0 +1,162 @@
+// Package routecheck runs the check of a Kafka copy on the endpoints of a route.
+package routecheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/route"
+)
+
+// ErrRefused means that a route is not a copy that can be checked.
+var ErrRefused = errors.New("can't be verified")
+
+// brokerConfig is the config of Kafka.
+type brokerConfig interface {
+	CheckComparable(spec *route.Spec, side route.Side) error
+}
+
+// backupConfig is the config of an endpoint that can hold a backup.
+type backupConfig interface {
+	ChooseFaithful(side route.Side) *route.ConfigError
+}
+
+func isBackup(endpoint route.Endpoint) bool {
+	_, ok := endpoint.Config.(backupConfig)
+	return ok
+}
+
+func refuse(spec *route.Spec, format string, args ...any) error {
+	return fmt.Errorf("route %s %w: %s", spec.Name, ErrRefused, fmt.Sprintf(format, args...))
+}
+
+// Refusal returns nil for a faithful mirror, backup or restore of Kafka without steps. It doesn't connect.
+func Refusal(spec *route.Spec) error {
+	const instead = "(verify a file that has only its input and one output)"
+	switch {
+	case spec.Outbox != nil:
+		return refuse(spec, "it has an outbox %s", instead)
+	case len(spec.Outputs()) != 1 || len(spec.Outputs()[0].Through) > 0:
+		return refuse(spec, "it has several outputs %s", instead)
+	case !spec.FaithfulCopy:
+		return refuse(spec, "it has no faithful_copy, so its records aren't meant to stay the same")
+	case isBackup(spec.Input) && isBackup(spec.Output):
+		return refuse(spec, "neither side is Kafka")
+	}
+
+	for _, step := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
+		if effects := step.Capabilities(); effects.Drops || effects.Edits {
+			return refuse(spec, "its step %s may change or drop records", step.Type)
+		}
+	}
+
+	if err := checkEndpoint(spec, spec.Input, route.Input); err != nil {
+		return err
+	}
+
+	return checkEndpoint(spec, spec.Output, route.Output)
+}
+
+func checkEndpoint(spec *route.Spec, endpoint route.Endpoint, side route.Side) error {
+	config, isBroker := endpoint.Config.(brokerConfig)
+	if !isBroker && !isBackup(endpoint) {
+		return refuse(spec, "its %s is %s, but only Kafka and its backups can be compared", side, endpoint.Type)
+	}
+
+	if isBroker {
+		if err := config.CheckComparable(spec, side); err != nil {
+			return refuse(spec, "%v", err)
+		}
+	}
+
+	return nil
+}
+
+// Check is one check of a route.
+type Check struct {
+	copycheck.Options
+	// IsBackupOnly reads only the backup, so its Kafka may be gone.
+	IsBackupOnly bool
+
+	Registry *connectors.Registry
+	Env      connectors.Env
+}
+
+// Run masks secrets in its report and its error. If ctx ends, it also returns what it has found.
+func (c Check) Run(ctx context.Context, spec *route.Spec) (copycheck.Report, error) {
+	if err := Refusal(spec); err != nil {
+		return copycheck.Report{}, err
+	}
+
+	spec, err := connectors.WithSecrets(spec)
+	if err != nil {
+		return copycheck.Report{}, err
+	}
+
+	c.Route = spec.Name
+	if isBackup(spec.Output) {
+		c.Patience += spec.Roll.Age // a record waits that long for its part
+	}
+
+	report, err := c.run(ctx, spec)
+	for _, findings := range [][]copycheck.Finding{report.Differences, report.Skipped} {
+		for i := range findings {
+			findings[i].Text, findings[i].Advice = spec.MaskText(findings[i].Text), spec.MaskText(findings[i].Advice)
+		}
+	}
+
+	if err == nil || errors.Is(err, ErrRefused) {
+		return report, err
+	}
+
+	text := strings.ReplaceAll(err.Error(), "route "+spec.Name+": ", "")
+	return report, fmt.Errorf("verify route %s: %s", spec.Name, spec.MaskText(text))
+}
+
+func (c Check) run(ctx context.Context, spec *route.Spec) (report copycheck.Report, err error) {
+	if c.IsBackupOnly && !isBackup(spec.Input) && !isBackup(spec.Output) {
+		return report, refuse(spec, "it has no backup (remove --backup-only)")
+	}
+
+	if c.HasMoved && (c.IsBackupOnly || isBackup(spec.Output)) {
+		return report, refuse(spec, "no producer writes to a backup (remove --moved)")
+	}
+
+	var sides []copycheck.Side
+	for _, side := range []struct {
+		route.Endpoint
+		open func() (io.Closer, error)
+	}{
+		{spec.Input, func() (io.Closer, error) { return c.Registry.Source(spec, c.Env) }},
+		{spec.Output, func() (io.Closer, error) { return c.Registry.Sink(spec, spec.Outputs()[0], c.Env) }},
+	} {
+		if c.IsBackupOnly && !isBackup(side.Endpoint) {
+			continue
+		}
+
+		opened, err := side.open()
+		if err != nil {
+			return report, err
+		}
+		defer opened.Close()
+
+		readable, ok := connectors.As[copycheck.Side](opened)
+		if !ok {
+			return report, refuse(spec, "a backup of the type %s can't be checked (a backup in an object store can, also with a file:// url)", side.Type)
+		}
+
+		sides = append(sides, readable)
+	}
+
+	if c.IsBackupOnly {
+		return copycheck.CheckBackup(ctx, sides[0], c.Options)
+	}
+
+	return copycheck.Compare(ctx, sides[0], sides[1], c.Options)
+}
