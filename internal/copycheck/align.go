@@ -127,7 +127,8 @@ func (p *partition) alignWindows(source, target []Record) heads {
 func bestShift(records, other []Record) (best int) {
 	longest := equalPrefix(records, other)
 	for shift := 1; shift < len(records) && records[shift].Time == records[0].Time; shift++ {
-		if n := equalPrefix(records[shift:], other); n > longest {
+		// A shift that helps only for a moment would hide two records that are swapped.
+		if n := equalPrefix(records[shift:], other); n > longest && (longest > 0 || n == min(len(records)-shift, len(other))) {
 			best, longest = shift, n
 		}
 	}

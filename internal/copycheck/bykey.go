@@ -66,6 +66,7 @@ type keyPass struct {
 
 	last        Record // of the source
 	sourceBytes int64
+	hasCaughtUp bool
 }
 
 // keyTally sums up the passes of a partition.
@@ -157,10 +158,10 @@ func (k *keyPass) read(ctx context.Context) {
 		}
 	}
 
-	hasCaughtUp := k.last.Offset < 0
-	for copies.hasMoreInBounds(ctx) || !hasCaughtUp && (len(copies.peek(ctx, 1)) > 0 || k.awaitCopies(ctx, copies)) {
+	k.hasCaughtUp = k.last.Offset < 0
+	for copies.hasMoreInBounds(ctx) || !k.hasCaughtUp && (len(copies.peek(ctx, 1)) > 0 || k.awaitCopies(ctx, copies)) {
 		record, _ := copies.next(ctx)
-		hasCaughtUp = hasCaughtUp || record.Content == k.last.Content
+		k.hasCaughtUp = k.hasCaughtUp || record.Content == k.last.Content
 		k.addCopy(record)
 	}
 
@@ -204,17 +205,25 @@ func (k *keyPass) addCopy(record Record) {
 // offsetPair has the places of a record and its copy.
 type offsetPair struct{ source, target int64 }
 
-// checkOrder returns the first and the last record that both sides have. Without one, all records come before both.
-func (k *keyPass) checkOrder(tally *keyTally) (first, last offsetPair) {
+// checkOrder returns the first record that both sides have, and how far the route has come in the source.
+func (k *keyPass) checkOrder(tally *keyTally) (first offsetPair, reached int64) {
 	var pairs []offsetPair
+	if reached = -1; k.hasCaughtUp {
+		reached = k.last.Offset
+	}
+
 	for _, state := range k.keys {
+		if state.is(keyEqual) {
+			reached = max(reached, state.sourceOffset)
+		}
+
 		if state.is(keyEqual) && !state.is(keyBusy) {
 			pairs = append(pairs, offsetPair{state.sourceOffset, state.targetOffset})
 		}
 	}
 
 	if len(pairs) == 0 {
-		return offsetPair{k.source.end, k.target.end}, offsetPair{-1, -1}
+		return offsetPair{k.source.end, k.target.end}, reached
 	}
 
 	slices.SortFunc(pairs, func(a, b offsetPair) int { return cmp.Compare(a.source, b.source) })
@@ -225,11 +234,11 @@ func (k *keyPass) checkOrder(tally *keyTally) (first, last offsetPair) {
 		}
 	}
 
-	return pairs[0], pairs[len(pairs)-1]
+	return pairs[0], reached
 }
 
 func (k *keyPass) judge(tally *keyTally) {
-	first, last := k.checkOrder(tally)
+	first, reached := k.checkOrder(tally)
 	for _, state := range k.keys {
 		original, copied := Record{Offset: state.sourceOffset}, Record{Offset: state.targetOffset}
 		inSource := state.sourceOffset >= 0 && !state.is(deletedInSource)
@@ -240,7 +249,7 @@ func (k *keyPass) judge(tally *keyTally) {
 		case state.is(keyEqual):
 			tally.equal++
 		case !inSource && !inTarget, state.is(keyless) && (k.mayCompact || !inSource): // compaction removes records without a key
-		case state.sourceOffset < 0 && state.is(keyBusy), state.is(keyBusy) && state.sourceOffset <= last.source:
+		case state.sourceOffset < 0 && state.is(keyBusy), state.is(keyBusy) && state.sourceOffset <= reached:
 			tally.busy++
 		case state.sourceOffset < 0 && k.options.HasMoved:
 			tally.foreign++
@@ -252,7 +261,7 @@ func (k *keyPass) judge(tally *keyTally) {
 			tally.lacking++
 		case k.options.HasMoved && k.target.hasHole && state.targetOffset > first.target:
 			tally.busy++ // another producer may have replaced the copy
-		case state.sourceOffset > last.source && state.targetOffset <= last.target:
+		case state.sourceOffset > reached:
 			tally.differs(k.behind(original))
 		case state.targetOffset < 0:
 			tally.differs(k.missing(original))
