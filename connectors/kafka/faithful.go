@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
@@ -19,12 +20,9 @@ import (
 
 // The properties of a record that other systems don't have.
 const (
-	// propertyPartition has the partition and the number of partitions, such as "3/12".
-	propertyPartition = faithful.Prefix + "kafka.partition"
-	// propertyNullHeaders is a nullHeaders. A record without null headers doesn't have it.
-	propertyNullHeaders = faithful.Prefix + "kafka.null_headers"
-	// propertySettings has the settings of the topic that differ from kafkatopic.Usual. Only a backup needs it.
-	propertySettings = faithful.Prefix + "kafka.settings"
+	propertyPartition   = backup.KafkaPartition
+	propertyNullHeaders = backup.KafkaNullHeaders
+	propertySettings    = backup.KafkaSettings // only a backup needs it
 )
 
 var keptProperties = []string{faithful.Key, faithful.Timestamp, propertyPartition, propertyNullHeaders, propertySettings}

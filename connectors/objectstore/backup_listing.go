@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -21,14 +22,24 @@ const byTime = "by-time"
 // backupListing has the objects of a backup, which never changes. A log is the objects that an output wrote one
 // after another, such as the parts of one Kafka partition. Each log is a partition of the restore.
 type backupListing struct {
-	logs       map[string][]blob.Object // in the order of compareNames
+	logs map[string][]blob.Object // in the order of compareNames
+	// newest has the highest version of each Kafka topic in logs.
+	newest map[string]int
+	// receipts has the ranges for which sets of parts were written, by log.
+	receipts   map[string][]connectors.Range
 	began, due time.Time
+	took       time.Duration
 	now        time.Time // of the store
 }
 
 // compareNames orders the objects of a log. Folders of dates don't count, since the clocks of nodes may differ.
 func compareNames(a, b string) int {
 	return cmp.Or(strings.Compare(path.Base(a), path.Base(b)), strings.Compare(a, b))
+}
+
+// objectsAfter returns the objects of a log that follow a key, or all if that is empty.
+func objectsAfter(log []blob.Object, key string) []blob.Object {
+	return log[sort.Search(len(log), func(i int) bool { return key == "" || compareNames(log[i].Key, key) > 0 }):]
 }
 
 // logOf returns the log of a key. An object with an unknown name is a log of its own.
@@ -79,7 +90,8 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 		return nil, err
 	}
 
-	listed, last, requests := &backupListing{logs: map[string][]blob.Object{}, began: time.Now()}, map[string]string{}, 0
+	listed := &backupListing{logs: map[string][]blob.Object{}, newest: map[string]int{}, receipts: map[string][]connectors.Range{}, began: time.Now()}
+	last, requests := map[string]string{}, 0
 	for _, isFirst := range []bool{true, false} {
 		for token, hasMore := "", true; hasMore; requests++ {
 			page, err := store.listPage(ctx, s.selection.listPrefix(), token, blob.PageSize)
@@ -88,6 +100,12 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 			}
 
 			for _, o := range page.Objects {
+				if isFirst && o.Size > 0 && strings.HasSuffix(o.Key, ".receipt") {
+					if span, _, ok := rangeOf(o.Key); ok {
+						listed.receipts[s.logOf(o.Key)] = append(listed.receipts[s.logOf(o.Key)], span)
+					}
+				}
+
 				if !s.selection.matches(o.Key) || s.isMarker(o.Key) || checkpointKey.MatchString(o.Key) {
 					continue
 				}
@@ -104,10 +122,14 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 		}
 	}
 
-	for _, objects := range listed.logs {
+	for name, objects := range listed.logs {
 		slices.SortFunc(objects, func(a, b blob.Object) int { return compareNames(a.Key, b.Key) })
+		if log, ok := parseKafkaLog(name); ok && findPart(objects, 0) < len(objects) {
+			listed.newest[log.topic] = max(listed.newest[log.topic], log.version)
+		}
 	}
 
+	listed.took = time.Since(listed.began)
 	listed.due = time.Now().Add(time.Duration(requests) * cmp.Or(s.config.PollingInterval, defaultPolling) / 2)
 	return listed, nil
 }

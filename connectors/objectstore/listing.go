@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
@@ -17,6 +18,8 @@ type objectStore interface {
 	listPage(ctx context.Context, prefix, token string, limit int32) (blob.Page, error)
 	// download returns some bytes of the listed version, or blob.ErrChanged.
 	download(ctx context.Context, o blob.Object, span blob.Range) (io.ReadCloser, error)
+	// metadata returns what is stored with an object, or blob.ErrChanged if it is gone.
+	metadata(ctx context.Context, key string) (map[string]string, error)
 }
 
 // storeError is the failure of a request, as opposed to a fault of the content.
@@ -50,6 +53,19 @@ func (b *bucket) download(ctx context.Context, o blob.Object, span blob.Range) (
 	}
 
 	return body, nil
+}
+
+func (b *bucket) metadata(ctx context.Context, key string) (map[string]string, error) {
+	found, err := b.store.Stat(ctx, key)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, blob.ErrChanged
+	}
+
+	if err != nil {
+		return nil, b.readError("read "+b.root+key, err)
+	}
+
+	return found.Metadata, nil
 }
 
 // downloadBody marks the errors of a download as those of the store.

@@ -165,7 +165,7 @@ func Type() connectors.Type {
 				return nil, fmt.Errorf("object_store: %w", err)
 			}
 
-			objects := &sink{config: c, spec: site.Spec, options: c.partOptions()}
+			objects := &sink{config: c, spec: site.Spec, options: c.partOptions(), written: sourceOfOutput(c, site.Spec)}
 			objects.options.Keys, objects.options.Layout, objects.options.Scope = keys, crypt.Object, site.Env.Scope
 			objects.options.Format = objects.options.Format.ForOutput(site)
 			objects.bucket.Open = objects.openBucket

@@ -32,6 +32,8 @@ type partBucket struct {
 	dateLayout string
 	// isAuto means that the route must run wherever it would with write_time.
 	isAuto bool
+	// isBackup means that parts get a checksum.
+	isBackup bool
 	// weakness is why conditional writes can't be relied on, or nil.
 	weakness error
 	// gate and log are those of a run. Each run has a copy of the partBucket.
@@ -208,9 +210,18 @@ func (b *partBucket) PublishLabeled(ctx context.Context, spool *os.File, name st
 		return err
 	}
 
-	var metadata map[string]string
+	metadata := map[string]string{}
 	if label.Content != "" {
-		metadata = map[string]string{metaPromise: label.ID, metaContent: label.Content}
+		metadata[metaPromise], metadata[metaContent] = label.ID, label.Content
+	}
+
+	if b.isBackup {
+		checksum := newPartChecksum(name)
+		if _, err := io.Copy(checksum, io.NewSectionReader(spool, 0, size)); err != nil {
+			return err
+		}
+
+		metadata[metaChecksum] = checksum.String()
 	}
 
 	hook.At("part.before-link")

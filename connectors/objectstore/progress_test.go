@@ -27,6 +27,8 @@ import (
 // fakeStore has more objects than a server could take in a test, and any modification times. Each
 // object has its key as its only record.
 type fakeStore struct {
+	objectStore // an input needs no other method
+
 	objects []blob.Object // sorted
 	// count and generate replace objects.
 	count    int

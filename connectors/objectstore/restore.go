@@ -6,7 +6,6 @@ import (
 	"path"
 	"regexp"
 	"slices"
-	"sort"
 	"strconv"
 	"time"
 
@@ -113,12 +112,8 @@ func (r *reader) hasNextObject(listed *backupListing) bool {
 
 // unreadObjects returns the objects after the cursor: the empty ones at their start, and the rest.
 func (r *reader) unreadObjects(listed *backupListing) (empty, rest []blob.Object) {
-	log, cursor := r.claim.Partition.Attributes[attrLog], r.progress.cursor
-	rest = listed.logs[log]
-	if cursor != "" {
-		rest = rest[sort.Search(len(rest), func(i int) bool { return compareNames(rest[i].Key, cursor) > 0 }):]
-	}
-
+	log := r.claim.Partition.Attributes[attrLog]
+	rest = objectsAfter(listed.logs[log], r.progress.cursor)
 	next := slices.IndexFunc(rest, func(o blob.Object) bool { return o.Size > maxEmptyBytes })
 	if next < 0 {
 		return nil, nil
@@ -154,26 +149,40 @@ func (r *reader) checkSuccessor(empty []blob.Object, next blob.Object) error {
 	}
 
 	if span.First <= before.Last {
-		return connectors.Permanent(fmt.Errorf("%s and %s have the same positions, so they are not from one backup", r.source.selection.urlOf(last), next.Key),
-			"move the parts of the other backup out of the prefix")
+		return connectors.Permanent(fmt.Errorf("%s and %s have the same positions, so they are not from one backup", r.source.selection.urlOf(last), next.Key), foreignAdvice)
 	}
 
-	for _, o := range empty {
-		if filler, _, _ := rangeOf(o.Key); filler.First <= before.Last+1 {
-			before.Last = max(before.Last, filler.Last)
-		}
-	}
-
-	if span.First <= before.Last+1 || isInSet || wasInSet {
+	hole := connectors.Range{First: filledUntil(before.Last, empty) + 1, Last: span.First - 1}
+	if hole.First > hole.Last || isInSet || wasInSet {
 		return nil
 	}
 
-	filler := fmt.Sprintf("part-%s-%s-%s.jsonl", r.source.logOf(last), message.SortKey(before.Last+1), message.SortKey(span.First-1))
 	return &connectors.Error{
 		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: the backup lacks the positions %d to %d, which follow %s", connectors.ErrGap, before.Last+1, span.First-1, r.source.selection.urlOf(last)),
-		Hint:  "put the missing part back, or accept the loss with an empty object named " + filler,
+		Err:   fmt.Errorf("%w: the backup lacks the positions %d to %d, which follow %s", connectors.ErrGap, hole.First, hole.Last, r.source.selection.urlOf(last)),
+		Hint:  missingAdvice(r.source.logOf(last), hole),
 	}
+}
+
+// filledUntil returns the last position that empty parts cover without a hole after the position last.
+func filledUntil(last int64, empty []blob.Object) int64 {
+	for _, o := range empty {
+		if filler, _, _ := rangeOf(o.Key); filler.First <= last+1 {
+			last = max(last, filler.Last)
+		}
+	}
+
+	return last
+}
+
+const foreignAdvice = "move the parts of the other backup out of the prefix"
+
+func missingAdvice(log string, hole connectors.Range) string {
+	return "put the missing part back, or accept the loss with an empty object named " + fillerName(log, hole)
+}
+
+func fillerName(log string, hole connectors.Range) string {
+	return fmt.Sprintf("part-%s-%s-%s.jsonl", log, message.SortKey(hole.First), message.SortKey(hole.Last))
 }
 
 // readLog is readObject for a restore. It applies Claim.Times to the times of the records.

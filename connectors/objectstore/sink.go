@@ -27,6 +27,8 @@ type sink struct {
 	options parts.Options
 	config  *Config
 	bucket  connectors.Shared[*partBucket]
+	// written reads the objects back, for a check.
+	written *source
 	// hasReadFolder is set once a local folder has passed Check, which reads all its names.
 	hasReadFolder atomic.Bool
 }
@@ -37,7 +39,7 @@ func (s *sink) openBucket(ctx context.Context) (*partBucket, error) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: object_store: %w", s.spec.Name, err), "")
 	}
 
-	place := &partBucket{bucket: opened, dateLayout: s.config.partDateLayout(), isAuto: s.config.naming.isChosen}
+	place := &partBucket{bucket: opened, dateLayout: s.config.partDateLayout(), isAuto: s.config.naming.isChosen, isBackup: s.config.isFaithful}
 	if s.config.writesParts() {
 		if err := s.probe(ctx, place); err != nil {
 			_ = opened.Close()
@@ -64,7 +66,7 @@ func (s *sink) Check(ctx context.Context) error {
 }
 
 // Close implements connectors.Sink.
-func (s *sink) Close() error { return s.bucket.Close() }
+func (s *sink) Close() error { return errors.Join(s.bucket.Close(), s.written.Close()) }
 
 // Prepare implements connectors.Sink.
 func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.Prepared, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/combine"
 	"github.com/mqbridge/mqb/route"
 )
@@ -36,8 +37,7 @@ type source struct {
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
-	s := &source{config: config.(*Config), spec: site.Spec, created: time.Now()}
-	s.listingTurn, s.downloads = make(chan struct{}, 1), make(chan struct{}, maxDownloads)
+	s := makeSource(config.(*Config), site.Spec)
 	if s.config.Partitions > 1 {
 		s.listings.Gather = gatherTime
 	}
@@ -55,6 +55,24 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		return nil, fmt.Errorf("route %s: object_store: %w", s.spec.Name, err)
 	}
 
+	return s, nil
+}
+
+// sourceOfOutput returns a source of all that an output has written.
+func sourceOfOutput(output *Config, spec *route.Spec) *source {
+	config := *output
+	config.Compression = string(codec.None) // earlier parts may have another one, so their extensions decide
+
+	s := makeSource(&config, spec)
+	at, _ := parseLocation(config.URL) // the first request reports the error
+	s.selection = selection{Location: at, folder: at.Folder()}
+	return s
+}
+
+// makeSource returns a source without a selection.
+func makeSource(config *Config, spec *route.Spec) *source {
+	s := &source{config: config, spec: spec, created: time.Now()}
+	s.listingTurn, s.downloads = make(chan struct{}, 1), make(chan struct{}, maxDownloads)
 	s.store.Open = func(ctx context.Context) (objectStore, error) {
 		opened, err := openBucket(ctx, s.config, s.spec.Access)
 		if err != nil {
@@ -64,7 +82,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 		return opened, nil
 	}
 
-	return s, nil
+	return s
 }
 
 func (s *source) String() string { return s.selection.urlOf(s.selection.Prefix) }
