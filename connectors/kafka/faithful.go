@@ -2,9 +2,7 @@ package kafka
 
 import (
 	"bytes"
-	"context"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -12,10 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route"
 )
 
 // The properties of a record that other systems don't have.
@@ -56,8 +51,8 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	}
 
 	b.AddText(propertyPartition, r.placement)
-	if r.settings != "" {
-		b.AddText(propertySettings, r.settings)
+	if r.settings.text != "" {
+		b.AddText(propertySettings, r.settings.text)
 	}
 
 	r.scratch = r.scratch[:0]
@@ -75,23 +70,6 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	if bytes.IndexByte(r.scratch, '1') >= 0 {
 		b.AddMeta(propertyNullHeaders, r.scratch)
 	}
-}
-
-// readStoredSettings finds the value of propertySettings, if the route writes a backup.
-func (r *reader) readStoredSettings(ctx context.Context) error {
-	isBackup := func(leg route.OutputLeg) bool { _, ok := leg.Endpoint.Config.(backupConfig); return ok }
-	if !r.claim.Spec.FaithfulCopy || !slices.ContainsFunc(r.claim.Spec.Outputs(), isBackup) {
-		return nil
-	}
-
-	config, err := r.source.readConfig(ctx, r.name)
-	if isDenied(err) {
-		r.claim.Log.Warn("kafka: can't read the settings of the topic, so a restore will keep its records forever (allow DescribeConfigs)", "topic", r.name, logging.Surprise)
-		config, err = kafkatopic.Settings{kafkatopic.RetentionTime: kafkatopic.Forever}, nil
-	}
-
-	r.settings = config.Encode()
-	return err
 }
 
 // setProperties gives the records the timestamps and partitions of their messages, which begin at first.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
-	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
@@ -32,10 +32,12 @@ type mirror struct {
 	input *source
 	// isRestore means that the input is a backup, whose messages describe their topics.
 	isRestore bool
+	// history is that of the backup, or nil. It is closed with the sink.
+	history backup.History
 	// isExact is like_source, if each target has one source.
 	isExact bool
 
-	// stored has the topicShape that a restore needs next, by target.
+	// stored has the storedShape that a restore needs next, by target.
 	stored sync.Map
 	// compared has the warnings that were logged.
 	compared sync.Map
@@ -63,6 +65,10 @@ func (s *sink) initMirror() (err error) {
 
 	input := destination.InputConfig(s.spec)
 	_, s.mirror.isRestore = input.(backupConfig)
+	if stored, ok := input.(historyConfig); ok {
+		s.mirror.history = stored.OpenHistory(s.spec)
+	}
+
 	hasMany := false
 	if inputs := kafkaInputs(input); len(inputs) == 1 {
 		if s.mirror.input, err = newSource(inputs[0], s.spec); err != nil {
@@ -80,6 +86,10 @@ func (s *sink) initMirror() (err error) {
 	s.mirror.isExact = isWanted && s.config.pairsTopics(s.spec)
 	if s.mirror.isExact && s.config.MaxDestinations == defaultMaxDestinations {
 		s.limit = nil // no record can invent a topic
+	}
+
+	if s.mirror.isRestore || s.mirror.input != nil {
+		return s.allowApplicationTopics()
 	}
 
 	return nil
@@ -152,43 +162,10 @@ func (w *writer) sourceTopic() string {
 	return id[:max(0, strings.LastIndexByte(id, '-'))]
 }
 
-// noteStoredShape makes checkTopics create or grow the topic of a message of a backup, if it needs that.
-func (w *writer) noteStoredShape(b *message.Batch, m int, target string) {
-	_, partitions, _ := sourcePartition(b, m)
-	known := w.sink.topics.get(target).partitions
-	if known > 0 && (partitions <= known || !w.sink.followsPartitions() || !w.sink.config.createsTopic()) {
-		return
-	}
-
-	if !slices.Contains(w.newTopics, target) {
-		w.newTopics = append(w.newTopics, target)
-	}
-
-	// The map only grows, so that no writer undoes the wish of another.
-	for partitions > 0 {
-		before, exists := w.sink.mirror.stored.Load(target)
-		if exists && before.(*topicShape).partitions >= partitions {
-			return
-		}
-
-		settings, _ := b.Meta(m, propertySettings)
-		shape := &topicShape{partitions: partitions, config: kafkatopic.Decode(settings)}
-		if millis, ok := faithful.Number(b, m, faithful.Timestamp); ok {
-			shape.oldest = time.UnixMilli(millis)
-		}
-
-		if exists {
-			w.sink.mirror.stored.CompareAndSwap(target, before, shape)
-		} else {
-			w.sink.mirror.stored.LoadOrStore(target, shape)
-		}
-	}
-}
-
 // findShape describes the source of a target.
 func (s *sink) findShape(ctx context.Context, sourceTopic, target string, log *slog.Logger) (topicShape, error) {
 	if stored, ok := s.mirror.stored.Load(target); ok {
-		return *stored.(*topicShape), nil
+		return s.restoredShape(ctx, target, stored.(*storedShape), log)
 	}
 
 	if sourceTopic == "" {

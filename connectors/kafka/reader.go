@@ -74,7 +74,7 @@ type reader struct {
 	scratch []byte
 
 	placement string // the value of propertyPartition
-	settings  string // the value of propertySettings
+	settings  storedSettings
 	losses    *faithful.Losses
 	// ownBytes is about what appendMetadata and appendProperties add to a message.
 	ownBytes int64
@@ -110,6 +110,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 				return nil, connectors.ErrEndOfInput
 			}
 
+			r.refreshStoredSettings(ctx)
 			if b, err := r.nextBatch(ctx); b != nil || err != nil {
 				return b, err
 			}

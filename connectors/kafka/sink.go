@@ -109,6 +109,10 @@ func (s *sink) Close() error {
 		_ = s.mirror.input.Close()
 	}
 
+	if s.mirror.history != nil {
+		_ = s.mirror.history.Close()
+	}
+
 	return s.endpoint.Close()
 }
 

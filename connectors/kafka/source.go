@@ -40,6 +40,8 @@ type source struct {
 
 	// observed is the last state that Backlogs saw, by partition.
 	observed map[topicPartition]observation
+	// storedSettings has the newest storedSettings of each topic of a backup.
+	storedSettings sync.Map
 	// wasListed means that Partitions has seen the topic.
 	wasListed atomic.Bool
 	hasWarned atomic.Bool // see warnOfMissing

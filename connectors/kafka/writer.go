@@ -28,6 +28,8 @@ type writer struct {
 	newTopics []string
 	metadata  *destination.Metadata
 	losses    *faithful.Losses
+	// notedShapes is used in a restore, by target.
+	notedShapes map[string]notedShape
 	// origin is nil unless groups follow the records of this run.
 	origin *origin
 
@@ -51,7 +53,7 @@ func newWriterOf(through *sender, claim connectors.Claim) *writer {
 		sender: through, gate: claim.Gate, commitGate: claim.CommitGate(), log: claim.Log, identity: claim.Identity(), budget: claim.Budget,
 		metadata: through.sink.headers.NewMetadata(claim.Identity()),
 		losses:   faithful.NewLosses(claim, keptProperties...),
-		names:    map[string]string{},
+		names:    map[string]string{}, notedShapes: map[string]notedShape{},
 	}
 	w.forgetTopics()
 	return w

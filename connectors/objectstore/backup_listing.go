@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,13 +24,34 @@ const byTime = "by-time"
 // after another, such as the parts of one Kafka partition. Each log is a partition of the restore.
 type backupListing struct {
 	logs map[string][]blob.Object // in the order of compareNames
-	// newest has the highest version of each Kafka topic in logs.
-	newest map[string]int
+	// logsOf has the names of the logs of each Kafka topic that have records.
+	logsOf map[topicVersion][]string
+	// newest has the highest version of each topic in logsOf, and marked the highest one with a versionMark.
+	newest, marked map[string]int
 	// receipts has the ranges for which sets of parts were written, by log.
 	receipts   map[string][]connectors.Range
 	began, due time.Time
 	took       time.Duration
 	now        time.Time // of the store
+}
+
+// current returns the version of a topic that was backed up last, even if it has no parts.
+func (l *backupListing) current(topic string) int { return max(l.newest[topic], l.marked[topic]) }
+
+// noteManifest keeps what the name of a receipt or a versionMark says. It ignores other objects.
+func (l *backupListing) noteManifest(o blob.Object) {
+	switch path.Ext(o.Key) {
+	case ".receipt":
+		if span, _, ok := rangeOf(o.Key); ok && o.Size > 0 {
+			log := strings.TrimPrefix(partName.FindStringSubmatch(path.Base(o.Key))[1], "part-")
+			l.receipts[log] = append(l.receipts[log], span)
+		}
+	case ".version":
+		if found := markName.FindStringSubmatch(o.Key); found != nil {
+			version, _ := strconv.Atoi(found[2])
+			l.marked[found[1]] = max(l.marked[found[1]], version)
+		}
+	}
 }
 
 // compareNames orders the objects of a log. Folders of dates don't count, since the clocks of nodes may differ.
@@ -90,7 +112,10 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 		return nil, err
 	}
 
-	listed := &backupListing{logs: map[string][]blob.Object{}, newest: map[string]int{}, receipts: map[string][]connectors.Range{}, began: time.Now()}
+	listed := &backupListing{
+		logs: map[string][]blob.Object{}, logsOf: map[topicVersion][]string{}, newest: map[string]int{}, marked: map[string]int{},
+		receipts: map[string][]connectors.Range{}, began: time.Now(),
+	}
 	last, requests := map[string]string{}, 0
 	for _, isFirst := range []bool{true, false} {
 		for token, hasMore := "", true; hasMore; requests++ {
@@ -100,10 +125,8 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 			}
 
 			for _, o := range page.Objects {
-				if isFirst && o.Size > 0 && strings.HasSuffix(o.Key, ".receipt") {
-					if span, _, ok := rangeOf(o.Key); ok {
-						listed.receipts[s.logOf(o.Key)] = append(listed.receipts[s.logOf(o.Key)], span)
-					}
+				if isFirst {
+					listed.noteManifest(o)
 				}
 
 				if !s.selection.matches(o.Key) || s.isMarker(o.Key) || checkpointKey.MatchString(o.Key) {
@@ -125,6 +148,7 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 	for name, objects := range listed.logs {
 		slices.SortFunc(objects, func(a, b blob.Object) int { return compareNames(a.Key, b.Key) })
 		if log, ok := parseKafkaLog(name); ok && findPart(objects, 0) < len(objects) {
+			listed.logsOf[log.topicVersion] = append(listed.logsOf[log.topicVersion], name)
 			listed.newest[log.topic] = max(listed.newest[log.topic], log.version)
 		}
 	}
@@ -134,7 +158,7 @@ func (s *source) listLogs(ctx context.Context) (*backupListing, error) {
 	return listed, nil
 }
 
-// backupPartitions returns a partition for each log.
+// backupPartitions returns a partition for each log. The versions of a Kafka partition share one.
 func (s *source) backupPartitions(ctx context.Context) ([]connectors.Partition, error) {
 	var after time.Time
 	if listed := s.backup.Load(); listed != nil && time.Now().After(listed.due) {
@@ -152,6 +176,11 @@ func (s *source) backupPartitions(ctx context.Context) ([]connectors.Partition, 
 
 	partitions := make([]connectors.Partition, 0, len(listed.logs))
 	for log := range listed.logs {
+		if versioned, ok := parseKafkaLog(log); ok {
+			versioned.version = 1
+			log = versioned.String()
+		}
+
 		id := path.Join(s.node, log)
 		partitions = append(partitions, connectors.Partition{
 			ID: id, Node: s.node, Attributes: map[string]string{attrLog: log}, PartSource: fmt.Sprintf("objects-%016x", xxh3.HashString(s.String()+"\n"+id)),
@@ -159,5 +188,5 @@ func (s *source) backupPartitions(ctx context.Context) ([]connectors.Partition, 
 	}
 
 	slices.SortFunc(partitions, func(a, b connectors.Partition) int { return strings.Compare(a.ID, b.ID) })
-	return partitions, nil
+	return slices.CompactFunc(partitions, func(a, b connectors.Partition) bool { return a.ID == b.ID }), nil
 }

@@ -66,6 +66,10 @@ func (s *source) listTopics(ctx context.Context) (copycheck.Listing, error) {
 		}
 	}
 
+	for topic := range listed.newest { // one that was created again may have no parts yet
+		listing.Topics[topic] = copycheck.Topic{Name: topic, Logs: map[int32]copycheck.Log{}}
+	}
+
 	for _, log := range logs {
 		listing.Findings = append(listing.Findings, log.checkRanges()...)
 		if _, exists := listing.Topics[log.topicName]; !exists {
@@ -124,7 +128,7 @@ type checkedLog struct {
 
 func (s *source) newCheckedLog(id kafkaLog, listed *backupListing) *checkedLog {
 	log := &checkedLog{source: s, id: id, topicName: id.topic, listed: listed}
-	if id.version < listed.newest[id.topic] {
+	if id.version < listed.current(id.topic) {
 		log.topicName = fmt.Sprintf("%s~v%d", id.topic, id.version)
 	}
 

@@ -39,6 +39,8 @@ type partBucket struct {
 	// gate and log are those of a run. Each run has a copy of the partBucket.
 	gate func() error
 	log  *slog.Logger
+	// mark is nil unless the run writes the backup of a Kafka topic.
+	mark *versionMark
 }
 
 var _ parts.FolderPlace = (*partBucket)(nil)
@@ -74,6 +76,12 @@ func (s *sink) openParts(ctx context.Context, claim connectors.Claim, b *partBuc
 	for _, promise := range claim.Record.Intents { // a part is promised before its upload begins
 		if err := place.AbortUploads(ctx, promise.Name, promise.Bytes); err != nil {
 			return nil, err
+		}
+	}
+
+	if b.isBackup {
+		if err := place.nameAfterVersion(ctx, &claim); err != nil {
+			return nil, b.Classify(fmt.Errorf("route %s: object_store: note the id of topic %s in %s: %w", claim.Route, claim.Partition.PartSource, b, err))
 		}
 	}
 
@@ -216,6 +224,10 @@ func (b *partBucket) PublishLabeled(ctx context.Context, spool *os.File, name st
 	}
 
 	if b.isBackup {
+		if err := b.renewMark(ctx); err != nil {
+			return err
+		}
+
 		checksum := newPartChecksum(name)
 		if _, err := io.Copy(checksum, io.NewSectionReader(spool, 0, size)); err != nil {
 			return err

@@ -48,6 +48,7 @@ type restore struct {
 	// staleAt is the time after which a listing must have begun to show the end of the log.
 	staleAt time.Time
 	due     time.Time // of the next listing, once the end is reached
+	log     string    // see chooseLog
 	opened  string    // the key of the last object
 	hasTurn bool      // one of source.downloads
 
@@ -65,9 +66,9 @@ func (r *reader) continueLog(ctx context.Context) error {
 		return connectors.ErrEndOfInput
 	}
 
-	listed, err := r.source.listBackup(ctx, time.Time{})
+	listed, err := r.listLog(ctx, time.Time{})
 	if err == nil && !r.hasNextObject(listed) {
-		listed, err = r.source.listBackup(ctx, r.restore.staleAt)
+		listed, err = r.listLog(ctx, r.restore.staleAt)
 	}
 
 	if err != nil {
@@ -98,6 +99,16 @@ func (r *reader) continueLog(ctx context.Context) error {
 	return nil
 }
 
+// listLog returns a listing that began after a time, and finds the reader's log in it.
+func (r *reader) listLog(ctx context.Context, after time.Time) (*backupListing, error) {
+	listed, err := r.source.listBackup(ctx, after)
+	if err != nil {
+		return nil, err
+	}
+
+	return listed, r.chooseLog(listed)
+}
+
 // hasNextObject reports whether a listing is good enough to continue. It isn't if the next object was just
 // found to be deleted or replaced.
 func (r *reader) hasNextObject(listed *backupListing) bool {
@@ -112,7 +123,7 @@ func (r *reader) hasNextObject(listed *backupListing) bool {
 
 // unreadObjects returns the objects after the cursor: the empty ones at their start, and the rest.
 func (r *reader) unreadObjects(listed *backupListing) (empty, rest []blob.Object) {
-	log := r.claim.Partition.Attributes[attrLog]
+	log := r.restore.log
 	rest = objectsAfter(listed.logs[log], r.progress.cursor)
 	next := slices.IndexFunc(rest, func(o blob.Object) bool { return o.Size > maxEmptyBytes })
 	if next < 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,8 @@ type source struct {
 	// Only a restore uses these. The channels are semaphores.
 	backup                 atomic.Pointer[backupListing]
 	listingTurn, downloads chan struct{}
+	// restored has the version of each restoredTopic, and warnedOf each topicVersion that was left out.
+	restored, warnedOf sync.Map
 }
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/backup"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -75,9 +77,13 @@ func (p unlabeled) Stat(ctx context.Context, name string) (int64, Label, error) 
 // envelopes differ between routes. A nil contentHash does nothing.
 type contentHash struct {
 	hash hash.Cloner
-	// plain is the hash without aliases, from the first one on. It is nil before that, and unless needsPlain is set.
+	// plain is the hash as older releases made it: without aliases, or in a backup with the state of the topic. It is
+	// nil before the first difference, and unless needsPlain is set.
 	plain      hash.Hash
 	needsPlain bool
+	isBackup   bool
+	// settings is the last backup.KafkaSettings, and plainSettings is its form in plain.
+	settings, plainSettings []byte
 	// prologue describes the source and the format.
 	prologue []byte
 	// hasEnvelopes means that keys and metadata are written. ownIDs begins the ids that the route has made up.
@@ -116,7 +122,7 @@ func newContentHash(claim connectors.Claim, config format.Config) *contentHash {
 	return &contentHash{
 		hash: sha256.New().(hash.Cloner), prologue: prologue, ownIDs: claim.RouteUID + "/",
 		hasEnvelopes: config.Format != format.Raw && config.Format != format.CSV && !config.IsTyped(),
-		hasHashedIDs: claim.Spec.InputCapabilities().Mutable,
+		hasHashedIDs: claim.Spec.InputCapabilities().Mutable, isBackup: claim.Spec.FaithfulCopy,
 	}
 }
 
@@ -138,7 +144,7 @@ const aliasPrefix = route.SourcePrefix + "kafka_"
 // expectEarlier makes the hash recognize the labels and promises of all releases. That may double its cost, so
 // it is only for runs that have something to compare.
 func (w *inventory) expectEarlier() {
-	if w.content != nil && !w.claim.Spec.FaithfulCopy {
+	if w.content != nil {
 		w.content.needsPlain = len(w.earlier.names)+len(w.claim.Record.Intents) > 0
 	}
 }
@@ -154,7 +160,9 @@ func (h *contentHash) addMessages(b *message.Batch, i, j int) {
 		for k := range b.MetaLen(i) {
 			switch name, value := b.MetaAt(i, k); {
 			case h.isGeneratedID(name, value), bytes.HasPrefix(name, []byte(avroNotesPrefix)):
-			case h.needsPlain && bytes.HasPrefix(name, []byte(aliasPrefix)):
+			case h.isBackup && (string(name) == backup.KafkaPartition || string(name) == backup.KafkaSettings):
+				h.addTopicState(name, value)
+			case h.needsPlain && !h.isBackup && bytes.HasPrefix(name, []byte(aliasPrefix)):
 				h.addAlias(name, value)
 			default:
 				h.addField(name)
@@ -188,6 +196,31 @@ func (h *contentHash) addAlias(name, value []byte) {
 
 	h.writeField(h.hash, name)
 	h.writeField(h.hash, value)
+}
+
+// addTopicState leaves the settings and the number of partitions out of the hash. They describe the topic when
+// a record was read, so a replay may have others.
+func (h *contentHash) addTopicState(name, value []byte) {
+	if !h.needsPlain {
+		return
+	}
+
+	if h.plain == nil {
+		h.plain, _ = h.hash.Clone() // that of SHA-256 can't fail
+	}
+
+	if string(name) == backup.KafkaSettings {
+		if !bytes.Equal(value, h.settings) {
+			h.settings, h.plainSettings = bytes.Clone(value), []byte(kafkatopic.FirstEncoding(string(value)))
+		}
+
+		if value = h.plainSettings; len(value) == 0 {
+			return
+		}
+	}
+
+	h.writeField(h.plain, name)
+	h.writeField(h.plain, value)
 }
 
 func (h *contentHash) addField(field []byte) {

@@ -2,10 +2,13 @@ package backup
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,6 +24,14 @@ const (
 	// KafkaSettings has the settings of the topic that differ from kafkatopic.Usual.
 	KafkaSettings = faithful.Prefix + "kafka.settings"
 )
+
+// History finds the settings that a backup has stored for its topics. It is safe for concurrent use.
+type History interface {
+	io.Closer
+	// Settings returns the values that keep most, and the newest ones. Both are nil if it finds none. If ctx
+	// ends first, the next call continues the search.
+	Settings(ctx context.Context, topic string) (most, newest kafkatopic.Settings, err error)
+}
 
 // KafkaContent hashes the record that a restore makes of message m.
 func KafkaContent(digester *copycheck.Digester, b *message.Batch, m int) copycheck.Content {
