@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/recordmove"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -124,13 +125,17 @@ func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
 
 // newClaim returns the claim that the connectors get, without its record.
 func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *route.Spec) connectors.Claim {
-	cfg := &a.node.cfg
+	cfg, start := &a.node.cfg, seekfrom.Usual
+	if a.route.AfterCopies && !a.route.IsRewound(a.want.Partition.ID) {
+		start = seekfrom.AfterCopies
+	}
+
 	return connectors.Claim{
 		Route: a.route.Name, RouteUID: a.route.UID, Series: a.route.Series, Generation: a.route.Generation,
 		Leg: leg, Node: cfg.Name, Partition: partition, Epoch: a.owned.Epoch, Run: a.runID, Key: a.recordKey(leg),
 		Late: a.want.Partition.Late, Rewound: a.route.IsRewound(a.want.Partition.ID), Spec: spec, Budget: cfg.Budget.For(cause.RouteHolder(a.route.Name)).Share(),
-		Times: connectors.TimeRange{Since: a.route.SinceOf(a.want.Partition.ID)},
-		Gate:  a.permit.Gate, FencedGate: a.permit.FencedGate, Unfenced: &a.permit.Unfenced,
+		Times: connectors.TimeRange{Since: a.route.SinceOf(a.want.Partition.ID)}, Start: start,
+		Gate: a.permit.Gate, FencedGate: a.permit.FencedGate, Unfenced: &a.permit.Unfenced,
 		MayResume: a.mayResume, Reject: a.newRejecter(spec), Dropped: &a.view.stats.DroppedFields, Carryover: a.carryover, Log: a.claimLog(spec),
 		SetUnresumable: a.view.stats.Unresumable.Store,
 		Effects: &once.Journal{

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/internal/outage"
 	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -73,6 +74,8 @@ type Claim struct {
 	// Times limits what a source with SourceCapabilities.Timed reads. For a partition without a position,
 	// Since overrides Late and the input's configuration. Until is set only with Spec.ExitOnEmpty.
 	Times TimeRange
+	// Start is for the built-in inputs.
+	Start seekfrom.Start
 
 	Spec   *route.Spec
 	Budget *message.Budget

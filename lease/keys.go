@@ -231,6 +231,8 @@ type Route struct {
 	// Since is the time at which the partitions of this series start, or zero. It is written together
 	// with Series, so no run can start anywhere else. It is stored in Spec: see sinceKey.
 	Since time.Time `json:"-"`
+	// AfterCopies means that the partitions of this series start after the last record that the output has too. It is stored like Since.
+	AfterCopies bool `json:"-"`
 	// Restarts counts how often an operator has moved each partition. A run is fenced by that, but an
 	// idle one would not notice until its next commit.
 	Restarts map[string]uint64 `json:"restarts,omitempty"`

@@ -12,18 +12,24 @@ import (
 // position. But it refuses a spec with an unknown key, and keeps its text.
 const sinceKey = "mqb_start_time: "
 
-// MarshalJSON stores Since as the first line of Spec.
+// afterCopiesLine does the same for AfterCopies.
+const afterCopiesLine = "mqb_start: after-copies\n"
+
+// MarshalJSON stores Since or AfterCopies as the first line of Spec.
 func (r Route) MarshalJSON() ([]byte, error) {
 	type fields Route
 	if !r.Since.IsZero() {
 		r.Spec = sinceKey + r.Since.UTC().Format(time.RFC3339Nano) + "\n" + r.Spec
+	} else if r.AfterCopies {
+		r.Spec = afterCopiesLine + r.Spec
 	}
 
 	return json.Marshal(fields(r))
 }
 
-// takeSince moves the time from a stored spec into Since.
+// takeSince moves the start from a stored spec into Since or AfterCopies.
 func (r *Route) takeSince() (err error) {
+	r.Spec, r.AfterCopies = strings.CutPrefix(r.Spec, afterCopiesLine)
 	line, spec, _ := strings.Cut(r.Spec, "\n")
 	text, ok := strings.CutPrefix(line, sinceKey)
 	if !ok {
@@ -40,11 +46,11 @@ func (r *Route) takeSince() (err error) {
 
 // StartAt makes the partitions of a new series start at a time.
 func (r *Route) StartAt(since time.Time) {
-	r.Since, r.Rewound, r.RewoundPartitions = since, false, nil
+	r.Since, r.AfterCopies, r.Rewound, r.RewoundPartitions = since, false, false, nil
 }
 
 // Rewind makes the partitions of a new series start at their beginning.
-func (r *Route) Rewind() { r.Since, r.Rewound = time.Time{}, true }
+func (r *Route) Rewind() { r.Since, r.AfterCopies, r.Rewound = time.Time{}, false, true }
 
 // SinceOf returns the time at which a partition starts, or zero.
 func (r *Route) SinceOf(partition string) time.Time {

@@ -287,6 +287,8 @@ func describeLateStart(entry Entry, source route.SourceCapabilities, partition s
 	switch since := entry.Route.SinceOf(partition); {
 	case !since.IsZero():
 		return "starts at " + FormatTime(since) + ", the start time of the route" + readsAll
+	case entry.Route.AfterCopies && !entry.Route.IsRewound(partition):
+		return "starts after the last record that its output has" + readsAll
 	case source.StartsAtGroup && !entry.Route.IsRewound(partition):
 		return "starts at its group's offset if it has one, and otherwise at the beginning; it skips earlier records even if the output has lost them" + readsAll
 	case source.Start != "":

@@ -33,6 +33,8 @@ const (
 	PositionEarliest Position = "earliest"
 	// PositionLatest is in the dialect, but not supported yet.
 	PositionLatest Position = "latest"
+	// positionAfterCopies starts a new series after the records that an opposite mirror has copied into the input.
+	positionAfterCopies Position = "after-copies"
 )
 
 // ApplyOptions are the options of Apply.
@@ -119,13 +121,13 @@ const maxOlderSpecs = 16
 // each route succeeds or is refused independently, except with Atomic.
 func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]Result, error) {
 	switch opts.Position {
-	case PositionAuto, PositionKeep, PositionEarliest:
+	case PositionAuto, PositionKeep, PositionEarliest, positionAfterCopies:
 	case PositionLatest:
 		return nil, &Refusal{Reason: "position latest is not supported yet", Hint: "use keep, earliest, or a time such as now"}
 	default:
 		var err error
 		if opts.since, err = parseSince(string(opts.Position)); err != nil {
-			return nil, &Refusal{Reason: "position: " + err.Error(), Hint: "use keep, earliest, " + TimeForms}
+			return nil, &Refusal{Reason: "position: " + err.Error(), Hint: "use keep, earliest, after-copies, " + TimeForms}
 		}
 	}
 
@@ -238,21 +240,23 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			}
 		}
 
-		if entry != nil && entry.Route.Spec == def.YAML {
+		// A route that was first applied without after-copies would send all copies back.
+		isFailBack := opts.Position == positionAfterCopies
+		if entry != nil && entry.Route.Spec == def.YAML && (!isFailBack || entry.Route.AfterCopies) {
 			res := Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}
 			if !opts.since.IsZero() {
 				res.Position = "keeps its position; mqbctl checkpoint set moves it"
 			} else if opts.Position == PositionEarliest {
 				res.Position = "keeps its position; mqbctl checkpoint reset moves it"
+			} else if isFailBack {
+				res.Position = "keeps its position; for another fail-back, give it a new name"
 			}
 
 			return res, nil
 		}
 
-		if !opts.since.IsZero() {
-			if err := c.checkStart(ctx, def.Spec, opts.since); err != nil {
-				return Result{}, err
-			}
+		if err := c.checkPositionOption(ctx, def.Spec, opts); err != nil {
+			return Result{}, err
 		}
 
 		if err := holders.check(def); err != nil {
@@ -267,9 +271,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			}
 
 			created := c.newRoute(ctx, c.cfg.NewID(), def.YAML)
-			if !opts.since.IsZero() {
-				created.StartAt(opts.since)
-			}
+			opts.setStart(&created)
 
 			ok, err := c.putRoute(ctx, Entry{Name: name}, created, opts)
 			if err != nil || ok {
@@ -292,8 +294,8 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 func (c *Catalog) describeStart(res *Result, spec *route.Spec, opts ApplyOptions) {
 	var start string
 	switch source := c.cfg.Registry.DeclaredInput(spec).Source; {
-	case !opts.since.IsZero():
-		res.Position = "starts at " + FormatTime(opts.since)
+	case opts.chosenStart() != "":
+		res.Position = "starts " + opts.chosenStart()
 		return
 	case source.StartsAtEnd:
 		start, res.ResetReadsAll = "starts with new records", true
@@ -349,13 +351,10 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 	// The next run of such a schedule starts at the beginning anyway.
 	needsNoPosition := (len(res.Changes) > 0 || redivision != "") && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
-	if opts.Position == PositionEarliest || !opts.since.IsZero() || needsNoPosition {
-		next.Series, res.Position = c.cfg.NewID(), "starts again at the beginning"
+	if opts.Position == PositionEarliest || opts.chosenStart() != "" || needsNoPosition {
+		next.Series, res.Position = c.cfg.NewID(), "starts again "+cmp.Or(opts.chosenStart(), "at the beginning")
 		next.Rewind()
-		if !opts.since.IsZero() {
-			res.Position = "starts again at " + FormatTime(opts.since)
-			next.StartAt(opts.since)
-		}
+		opts.setStart(&next)
 
 		if opts.DryRun {
 			return res, true, nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -49,14 +50,51 @@ func CheckTimed(registry *connectors.Registry, spec *route.Spec) error {
 	}
 }
 
-// checkStart refuses a time at which a route could not start. It asks the server if it has to, because
-// the route is about to give up its position.
-func (c *Catalog) checkStart(ctx context.Context, spec *route.Spec, since time.Time) (err error) {
+// chosenStart describes a Position at which both new and changed routes start. It is "" for the others.
+func (o ApplyOptions) chosenStart() string {
+	switch {
+	case o.Position == positionAfterCopies:
+		return "after the last copy in each partition"
+	case !o.since.IsZero():
+		return "at " + FormatTime(o.since)
+	}
+
+	return ""
+}
+
+// setStart gives a new series the chosenStart, if there is one.
+func (o ApplyOptions) setStart(next *lease.Route) {
+	if o.chosenStart() != "" {
+		next.StartAt(o.since)
+		next.AfterCopies = o.Position == positionAfterCopies
+	}
+}
+
+// checkPositionOption refuses a chosenStart at which a route could not start.
+func (c *Catalog) checkPositionOption(ctx context.Context, spec *route.Spec, opts ApplyOptions) error {
+	switch {
+	case opts.chosenStart() == "":
+		return nil
+	case opts.Position == positionAfterCopies:
+		return checkFailBack(spec)
+	}
+
+	return c.checkStart(ctx, spec, opts.since)
+}
+
+// checkSeriesStart refuses a route whose series can't start anywhere but at the beginning.
+func checkSeriesStart(spec *route.Spec) error {
 	if spec.Schedule != nil && spec.Schedule.ReadsAll {
 		return &Refusal{Route: spec.Name, Reason: "each run of its schedule starts at the beginning", Hint: "set read: new in the schedule"}
 	}
 
-	if err := CheckTimed(c.cfg.Registry, spec); err != nil {
+	return nil
+}
+
+// checkStart refuses a time at which a route could not start. It asks the server if it has to, because
+// the route is about to give up its position.
+func (c *Catalog) checkStart(ctx context.Context, spec *route.Spec, since time.Time) (err error) {
+	if err := cmp.Or(checkSeriesStart(spec), CheckTimed(c.cfg.Registry, spec)); err != nil {
 		return err
 	}
 

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"log/slog"
+	"math"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -116,6 +118,10 @@ func (o *origin) begin(ctx context.Context, swap connectors.Swap, messages *mess
 // The first message can't tell, since a filter may have dropped earlier ones.
 func (o *origin) findStart(ctx context.Context) (int64, error) {
 	claim := o.claim
+	if claim.Start == seekfrom.AfterCopies {
+		return math.MaxInt64, nil // a later start is safe, and spares a second search
+	}
+
 	claim.Log = slog.New(slog.DiscardHandler)
 	opened, err := o.sink.mirror.input.Open(ctx, claim)
 	if err != nil {

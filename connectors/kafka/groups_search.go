@@ -23,6 +23,8 @@ const (
 	keptChunks = 8
 	// markerPatience is how long a search waits for the end of a transaction.
 	markerPatience = time.Second
+	// transactionPatience is the same for a scan. Brokers abort the transaction of a killed mirror after a minute.
+	transactionPatience = 90 * time.Second
 )
 
 // blockedError is a reason against a move that waiting doesn't remove.
@@ -52,8 +54,9 @@ type committedLog struct {
 
 var probeDecompressor = kgo.DefaultDecompressor()
 
-// fetch returns a chunk that ends after offset, unless a transaction is open there.
-func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32) (chunk logChunk, err error) {
+// fetch passes on the committed records of one answer, which may begin before offset. The next offset is after
+// offset, unless a transaction is open there.
+func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32, visit func(*kgo.Record)) (next int64, err error) {
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = l.partition, offset, maxBytes
 	request := kmsg.NewPtrFetchRequest()
@@ -62,27 +65,56 @@ func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32) 
 
 	response, err := l.client.Broker(int(l.info.leaders[l.partition].id)).RetriableRequest(ctx, request)
 	if err != nil {
-		return chunk, err
+		return 0, err
 	}
 
 	answer := response.(*kmsg.FetchResponse)
 	if len(answer.Topics) != 1 || len(answer.Topics[0].Partitions) != 1 {
-		return chunk, kerr.ErrorForCode(answer.ErrorCode) // a broker that throttles us sends nothing
+		return 0, kerr.ErrorForCode(answer.ErrorCode) // a broker that throttles us sends nothing
 	}
 
 	unpackTurns <- struct{}{}
 	defer func() { <-unpackTurns }()
 
-	// The batch that has offset may begin earlier.
 	options := kgo.ProcessFetchPartitionOpts{Topic: l.topic, Partition: l.partition, Offset: l.start, IsolationLevel: kgo.ReadCommitted()}
 	fetched, next := kgo.ProcessFetchPartition(options, &answer.Topics[0].Partitions[0], probeDecompressor, nil)
-	chunk.start, chunk.end = offset, next
 	for _, record := range fetched.Records {
-		chunk.start = min(chunk.start, record.Offset)
-		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record)})
+		visit(record)
 	}
 
-	return chunk, fetched.Err
+	return next, fetched.Err
+}
+
+// advance is a fetch that gets past offset, or fails after patience.
+func (l *committedLog) advance(ctx context.Context, offset int64, maxBytes int32, patience time.Duration, visit func(*kgo.Record)) (int64, error) {
+	for began := time.Now(); ; {
+		next, err := l.fetch(ctx, offset, maxBytes, visit)
+		switch {
+		case err != nil:
+			return 0, fmt.Errorf("read offset %d of %s: %w", offset, l.topic, err)
+		case next > offset:
+			return next, nil
+		case time.Since(began) > patience:
+			return 0, fmt.Errorf("a transaction is still open at offset %d of %s", offset, l.topic)
+		}
+
+		if err := wait.Sleep(ctx, minRetryPause); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// visitFrom passes on each committed record from an offset to the end, once.
+func (l *committedLog) visitFrom(ctx context.Context, offset int64, visit func(*kgo.Record)) (err error) {
+	for offset < l.end && err == nil {
+		offset, err = l.advance(ctx, offset, scanBytes, transactionPatience, func(record *kgo.Record) {
+			if offset <= record.Offset && record.Offset < l.end {
+				visit(record)
+			}
+		})
+	}
+
+	return err
 }
 
 func (l *committedLog) chunkAt(ctx context.Context, offset int64, maxBytes int32) (logChunk, error) {
@@ -90,22 +122,16 @@ func (l *committedLog) chunkAt(ctx context.Context, offset int64, maxBytes int32
 		return l.chunks[at], nil
 	}
 
-	for began := time.Now(); ; {
-		chunk, err := l.fetch(ctx, offset, maxBytes)
-		switch {
-		case err != nil:
-			return chunk, fmt.Errorf("read offset %d of %s: %w", offset, l.topic, err)
-		case chunk.end > offset:
-			l.chunks = append(l.chunks[max(0, len(l.chunks)+1-keptChunks):], chunk)
-			return chunk, nil
-		case time.Since(began) > markerPatience:
-			return chunk, fmt.Errorf("a transaction is still open at offset %d of %s", offset, l.topic)
-		}
-
-		if err := wait.Sleep(ctx, minRetryPause); err != nil {
-			return chunk, err
-		}
+	chunk := logChunk{offsetRange: offsetRange{start: offset}}
+	end, err := l.advance(ctx, offset, maxBytes, markerPatience, func(record *kgo.Record) {
+		chunk.start = min(chunk.start, record.Offset)
+		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record)})
+	})
+	if chunk.end = end; err == nil {
+		l.chunks = append(l.chunks[max(0, len(l.chunks)+1-keptChunks):], chunk)
 	}
+
+	return chunk, err
 }
 
 // around returns adjacent records between from and to, which include the first one at or after offset. It returns none if there

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -112,6 +113,13 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 	}
 
 	start := position{topic: topic, offset: log.start, epoch: -1}
+	if r.claim.Start == seekfrom.AfterCopies {
+		var err error
+		start.offset, err = r.startAfterCopies(ctx, log)
+		r.chosen = true // so that the search isn't repeated
+		return start, err
+	}
+
 	if !r.claim.Times.Since.IsZero() {
 		var err error
 		start.offset, err = r.startAtSince(ctx, log)

@@ -1,4 +1,4 @@
-// Package seekfrom tells a connectors.Seeker where the partitions of its route are.
+// Package seekfrom tells a connectors.Seeker where the partitions of its route are, and a reader where it starts.
 //
 // A source needs that if its record numbers depend on what it has read, as they do across the files of a log.
 package seekfrom

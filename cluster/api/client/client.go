@@ -117,7 +117,7 @@ func (c *Client) ResetCheckpoints(ctx context.Context, route, partition string) 
 	return v, c.call(ctx, http.MethodPost, routePath(route, "/checkpoints/reset"), api.ResetRequest{Partition: partition}, &v)
 }
 
-// Apply applies the routes of a file. position is "", "keep" or "earliest".
+// Apply applies the routes of a file. position is "", "keep", "earliest", "after-copies" or a time.
 func (c *Client) Apply(ctx context.Context, f api.File, position string, dryRun bool) (v api.ApplyResult, err error) {
 	return c.ApplyWith(ctx, api.ApplyRequest{File: f}, position, dryRun)
 }

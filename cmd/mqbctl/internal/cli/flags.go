@@ -37,4 +37,4 @@ func (f *TimeFlag) Repeats(earlier TimeFlag) bool {
 }
 
 // PositionUsage describes the flag --position.
-const PositionUsage = "where a changed route continues: keep, earliest, or a time such as 2026-03-01 (UTC) or 90m, at which new routes start too"
+const PositionUsage = "where a changed route continues: keep or earliest; or where new routes start too: a time such as 2026-03-01 (UTC) or 90m, or after-copies for the fail-back of a Kafka mirror"

@@ -115,7 +115,9 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 			return r.Err
 		}
 
-		if r.Outcome == catalog.Unchanged && r.Position != "" {
+		if r.Outcome == catalog.Unchanged && l.Options.Position == "after-copies" {
+			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it %s\n", r.Route, r.Position)
+		} else if r.Outcome == catalog.Unchanged && r.Position != "" {
 			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it keeps its position (move it with %s)\n", r.Route, l.moveCommand(r.Route))
 		}
 
