@@ -86,6 +86,7 @@ func (w *work) measurePartitions(ctx context.Context, peers []peer) (failed erro
 	})
 	run("partitions-mirror", "", manyPartitions, func(size int) error { return w.measureMirror(ctx, peers, size) })
 	run("kafka-cluster", "", clusterTopics, func(topics int) error { return w.measureCluster(ctx, peers, topics) })
+	run("kafka-verify", "", clusterTopics, func(topics int) error { return w.measureVerify(ctx, topics) })
 
 	return failed
 }

@@ -30,7 +30,7 @@ the target. They then read each record once, and mqb no longer changes the group
 		Args: cli.ExactArgs(1),
 		RunE: c.WithClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
 			if cmd.Flags().Changed("hand-over") {
-				moved, err := cl.HandOver(cmd.Context(), args[0], api.HandOverRequest{Group: group, WaitSeconds: patience.Seconds()})
+				moved, err := handOver(cmd.Context(), c, cl, args[0], api.HandOverRequest{Group: group, WaitSeconds: patience.Seconds()})
 				if err != nil {
 					return err
 				}
