@@ -63,17 +63,23 @@ func (c *Config) takeStore(file *propertyList, key string, pemFile *string, deco
 	case err != nil:
 		return fmt.Errorf("%s.location: %w", key, err)
 	case bytes.HasPrefix(content, []byte("\xfe\xed\xfe\xed")), bytes.HasPrefix(content, []byte("\xce\xce\xce\xce")): // JKS, JCEKS
-		return fmt.Errorf("%s.location: mqb cannot read the format JKS (convert it with `keytool -importkeystore -srckeystore %q -destkeystore %q -deststoretype PKCS12`, and name the new file)",
-			key, path, strings.TrimSuffix(path, filepath.Ext(path))+"-converted.p12")
+		return fmt.Errorf("%s.location: mqb cannot read the format JKS (%s)", key, conversionHint(path))
 	case bytes.Contains(content, []byte("-----BEGIN ")):
 		*pemFile = path
 	default:
-		if err := decode(content, password); err != nil {
+		if err := decode(content, password); errors.As(err, new(pkcs12.NotImplementedError)) {
+			return fmt.Errorf("%s.location: %s: %w (%s)", key, path, err, conversionHint(path))
+		} else if err != nil {
 			return fmt.Errorf("%[1]s.location: %s: %w (check %[1]s.password, and that the file is PKCS12 or PEM)", key, path, err)
 		}
 	}
 
 	return nil
+}
+
+func conversionHint(path string) string {
+	return fmt.Sprintf("convert it with `keytool -importkeystore -srckeystore %q -destkeystore %q -deststoretype PKCS12`, and name the new file",
+		path, strings.TrimSuffix(path, filepath.Ext(path))+"-converted.p12")
 }
 
 func (c *Config) decodeTrustStore(content []byte, password string) error {

@@ -3,6 +3,7 @@
 package tlsconfig
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -211,7 +212,7 @@ func (c *Config) loadCertificate(rules *access.Rules) (tls.Certificate, error) {
 		}
 	}
 
-	if key, err = c.decryptKey(key); err != nil {
+	if key, err = c.decryptKey(key, name); err != nil {
 		return tls.Certificate{}, fmt.Errorf("tls: the key in %s: %w", name, err)
 	}
 
@@ -224,7 +225,7 @@ func (c *Config) loadCertificate(rules *access.Rules) (tls.Certificate, error) {
 }
 
 // decryptKey returns the text of a PEM file with its private key decrypted.
-func (c *Config) decryptKey(text []byte) ([]byte, error) {
+func (c *Config) decryptKey(text []byte, path string) ([]byte, error) {
 	for rest := text; ; {
 		var block *pem.Block
 		if block, rest = pem.Decode(rest); block == nil {
@@ -233,7 +234,7 @@ func (c *Config) decryptKey(text []byte) ([]byte, error) {
 
 		switch {
 		case strings.Contains(block.Headers["Proc-Type"], "ENCRYPTED"):
-			return nil, errors.New("has an old encryption (convert it with openssl pkcs8 -topk8)")
+			return nil, conversionError(text, path)
 		case block.Type != "ENCRYPTED PRIVATE KEY":
 			continue
 		case c.CertPassword == "":
@@ -241,11 +242,26 @@ func (c *Config) decryptKey(text []byte) ([]byte, error) {
 		}
 
 		key, err := pkcs8.ParsePKCS8PrivateKey(block.Bytes, []byte(c.CertPassword))
-		if err != nil {
+		switch {
+		case err == nil:
+		case strings.Contains(err.Error(), "incorrect password"): // the library has no value for this error
 			return nil, errors.New("cannot be decrypted (check cert_password)")
+		default:
+			return nil, conversionError(text, path)
 		}
 
 		plain, err := x509.MarshalPKCS8PrivateKey(key)
 		return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: plain}), err
 	}
+}
+
+// conversionError has the command that encrypts the key of a PEM file anew, and keeps its certificates.
+func conversionError(text []byte, path string) error {
+	converted := strings.TrimSuffix(path, filepath.Ext(path)) + "-converted.pem"
+	command := fmt.Sprintf("openssl pkcs8 -topk8 -v2 aes-256-cbc -provider default -provider legacy -in %q -out %q", path, converted)
+	if bytes.Contains(text, []byte("-----BEGIN CERTIFICATE-----")) {
+		command += fmt.Sprintf(" && sed -n '/BEGIN CERTIFICATE/,/END CERTIFICATE/p' %q >> %q", path, converted)
+	}
+
+	return fmt.Errorf("is damaged, or has an encryption that mqb cannot read (convert it with `%s`, and name the new file; before OpenSSL 3, leave out both providers)", command)
 }

@@ -128,6 +128,7 @@ func TestFaultsNameTheFileAndNotWhatIsInIt(t *testing.T) {
 
 		return path
 	}
+	identity := harness.NewAuthority(t).Issue(t, "client")
 	encrypted := "-----BEGIN ENCRYPTED PRIVATE KEY-----\n" + "AAAA" + "\n-----END ENCRYPTED PRIVATE KEY-----\n"
 	for _, c := range []struct {
 		tlsconfig.Config
@@ -137,7 +138,8 @@ func TestFaultsNameTheFileAndNotWhatIsInIt(t *testing.T) {
 		{tlsconfig.Config{CAFile: file("ca", secret)}, "no certificate"},
 		{tlsconfig.Config{CertFile: file("cert", secret), KeyFile: file("key", secret)}, "key"},
 		{tlsconfig.Config{CertFile: file("cert", secret), KeyFile: file("locked", encrypted)}, "locked: is encrypted (set cert_password)"},
-		{tlsconfig.Config{CertFile: file("cert", secret), KeyFile: file("locked", encrypted), CertPassword: secret}, "check cert_password"},
+		{tlsconfig.Config{CertFile: file("cert", secret), KeyFile: file("locked", encrypted), CertPassword: secret}, "is damaged"},
+		{tlsconfig.Config{CertFile: identity.Cert, KeyFile: encryptKey(t, identity.Key), CertPassword: "wrong"}, "check cert_password"},
 		{tlsconfig.Config{CertFile: file("id.p12", secret), CertPassword: secret}, "id.p12"},
 	} {
 		if _, err := c.Client(nil); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), secret) {
