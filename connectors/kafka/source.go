@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/combine"
@@ -219,9 +220,22 @@ func (s *source) refuseLiveGroup(ctx context.Context) error {
 	}
 
 	_, err := s.groupChecks.Do(ctx, struct{}{}, struct{}{}, func(ctx context.Context, _ []struct{}) (struct{}, error) {
-		return struct{}{}, s.checkGroup(ctx, s.config.GroupID)
+		for began, tries := time.Now(), 0; ; tries++ {
+			err := s.checkGroup(ctx, s.config.GroupID)
+			if !lacksCoordinator(err) || time.Since(began) > coordinatorPatience || wait.Sleep(ctx, ckpt.Backoff(tries+5)) != nil {
+				return struct{}{}, err
+			}
+		}
 	})
 	return err
+}
+
+// coordinatorPatience is how long a new cluster may take to create its topic of offsets, which it does at the first request
+// for a group. It is shorter than the time that validate gives an input, so that the brokers' answer is shown.
+const coordinatorPatience = 12 * time.Second
+
+func lacksCoordinator(err error) bool {
+	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator)
 }
 
 func (s *source) checkGroup(ctx context.Context, group string) error {
@@ -235,6 +249,10 @@ func (s *source) checkGroup(ctx context.Context, group string) error {
 
 	adm := kadm.NewClient(client)
 	classic, err := adm.DescribeGroups(ctx, group)
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && len(shards.Errs) > 0 {
+		err = shards.Errs[0].Err // one group has one coordinator
+	}
+
 	if err != nil {
 		return s.wrapError("describe group "+group, err)
 	}
