@@ -45,11 +45,19 @@ func TestCopyOfKafkaByTime(t *testing.T) {
 	broker, topic := topicOfDays(t)
 	from := "kafka://" + broker.Addr + "/" + topic
 
-	// Ranges that follow each other have each record once, also the late ones.
 	wantCopied(t, "a1 b2", from, "--until", "2020-03-03")
-	wantCopied(t, "a2 a3 b3", from, "--since", "2020-03-03", "--until", "2020-03-04T01:00:00+01:00", "--batch-size", "2")
+	wantCopied(t, "a3 b3", from, "--since", "2020-03-03", "--until", "2020-03-04T01:00:00+01:00", "--batch-size", "2")
 	wantCopied(t, "a4 a5 b4", from, "--since", "2020-03-04", "--drain")
-	wantCopied(t, "a4 a5", from, "--since", "2020-03-04T00:00:00.0001Z", "--until", "9999-01-01")
+	if r := wantCopied(t, "a5", from, "--since", "2020-03-04T00:00:00.0001Z", "--until", "9999-01-01"); strings.Count(r.err, "out of order from offset 4") != 1 {
+		t.Errorf("want a warning for the late record: %s", r.err)
+	}
+
+	copied := broker.Topic(t, 3, "retention.ms", "-1")
+	if r := mqbctl(t, "", "copy", from, "kafka://"+broker.Addr+"/"+copied, "--faithful", "--since", "2020-03-05", "--drain", "--data-dir", t.TempDir()); r.code != 0 {
+		t.Fatalf("%+v", r)
+	}
+
+	wantCopied(t, "a4 a5", "kafka://"+broker.Addr+"/"+copied, "--since", "2020-03-01", "--drain")
 	wantCopied(t, "", from, "--since", "1h", "--drain")
 
 	broker.DeleteRecords(t, topic, 1, 2)

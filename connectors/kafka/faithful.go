@@ -51,7 +51,7 @@ const (
 // appendProperties adds the properties of a record to the last message.
 func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	switch millis := rec.Timestamp.UnixMilli(); {
-	case rec.Timestamp.Nanosecond()%int(time.Millisecond) != 0: // it has overflowed
+	case hasOverflowed(rec):
 		r.losses.Add(faithful.Timestamp)
 	case millis != noTimestamp:
 		faithful.AddNumber(b, faithful.Timestamp, millis)

@@ -66,6 +66,8 @@ type reader struct {
 	drain int64
 	// isDeleted means that the topic is gone, and the input has others.
 	isDeleted bool
+	// hasLateRecords means that a record was left out for its time.
+	hasLateRecords bool
 
 	fetch   fetchState
 	fetched fetched
@@ -191,11 +193,11 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 		}
 
 		n := int(r.sizeInBatch(rec))
-		if to > from && (n > room && !rec.Attrs.IsControl() || rec.LeaderEpoch != epoch) {
+		if to > from && (n > room && !r.isPassed(rec) || rec.LeaderEpoch != epoch) {
 			break
 		}
 
-		if isMarker := rec.Attrs.IsControl(); !isMarker && r.tooLarge(rec) {
+		if isPassed := r.isPassed(rec); !isPassed && r.tooLarge(rec) {
 			if err := r.rejectRecord(ctx, rec); err != nil {
 				// Do not read past a record that stopped the partition.
 				r.failed, r.fetched.records = err, records[:to]
@@ -203,10 +205,12 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 			}
 
 			b.Read, b.Dropped = b.Read+1, b.Dropped+1
-		} else if !isMarker {
+		} else if !isPassed {
 			framed = framed && bytes.IndexByte(rec.Value, '\n') < 0
 			b.Arena = append(append(b.Arena, rec.Value...), '\n')
 			b.Read, room = b.Read+1, room-n
+		} else if !rec.Attrs.IsControl() {
+			r.warnOfLateRecord(rec)
 		}
 
 		// A marker counts too. With the epoch of the record before it, its offset would look like a truncation.
@@ -237,7 +241,7 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 func (r *reader) appendMessages(b *message.Batch, records []*kgo.Record) {
 	off, seen := 0, r.next
 	for _, rec := range records {
-		if rec.Attrs.IsControl() || rec.Offset < seen || r.tooLarge(rec) {
+		if r.isPassed(rec) || rec.Offset < seen || r.tooLarge(rec) {
 			continue
 		}
 

@@ -2,9 +2,14 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -40,6 +45,31 @@ func (r *reader) startAtSince(ctx context.Context, log offsetRange) (int64, erro
 	}
 
 	return offset, err
+}
+
+// isPassed reports whether a record only moves the position: a marker, or one that is older than the range of a copy.
+// A faithful copy keeps those, since it reproduces a part of the log. So does any copy if a record has no valid time.
+func (r *reader) isPassed(rec *kgo.Record) bool {
+	if r.claim.Start != seekfrom.OnlySince || r.claim.Spec.FaithfulCopy || rec.Attrs.IsControl() {
+		return rec.Attrs.IsControl()
+	}
+
+	hasTime := rec.Timestamp.UnixMilli() != noTimestamp && !hasOverflowed(rec)
+	return hasTime && rec.Timestamp.Before(r.claim.Times.Since)
+}
+
+// warnOfLateRecord warns once, since a copy that ends at the same time doesn't have such a record either.
+func (r *reader) warnOfLateRecord(rec *kgo.Record) {
+	if !r.hasLateRecords {
+		r.hasLateRecords = true
+		r.claim.Log.Warn(fmt.Sprintf("%s has times out of order from offset %d on: the copy leaves out the records that are older than --since, "+
+			"and a copy up to that time lacks them too (--faithful keeps them)", r.claim.Partition.ID, rec.Offset), logging.Surprise)
+	}
+}
+
+// hasOverflowed reports whether the time of a record is beyond maxTimestamp.
+func hasOverflowed(rec *kgo.Record) bool {
+	return rec.Timestamp.Nanosecond()%int(time.Millisecond) != 0
 }
 
 // isPastUntil reports whether the record at an offset is after the end of a range of time.

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -176,7 +177,7 @@ func (s *timedSource) Unwrap() connectors.Source { return s.Source }
 
 // Open implements connectors.Source.
 func (s *timedSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	claim.Times = s.times
+	claim.Times, claim.Start = s.times, seekfrom.OnlySince
 	return s.Source.Open(ctx, claim)
 }
 
