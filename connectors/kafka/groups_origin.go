@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -9,6 +10,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,6 +24,9 @@ import (
 // headerOrigin has the prefix of a record's stretch, followed by the record's offset in the source.
 const headerOrigin = "mqb.origin"
 
+// replayOrigin is the value of headerOrigin in a replayed dead letter.
+var replayOrigin = []byte("replay")
+
 // originBytes is the longest value of headerOrigin.
 const originBytes = 22 + 1 + 8 + 1 + 19
 
@@ -34,6 +39,18 @@ type stretch struct {
 	Next   int64  `json:"next"`
 	// Target is the id of the topic that has the records, once there are any.
 	Target string `json:"target,omitempty"`
+	// Base was the end of the partition in the target when the stretch began, and BaseTopic the id of its topic.
+	Base      int64  `json:"base,omitempty"`
+	BaseTopic string `json:"base_topic,omitempty"`
+}
+
+// baseIn returns Base, or -1 if that is unknown for a topic.
+func (s stretch) baseIn(topic topicInfo) int64 {
+	if s.BaseTopic != topic.id.String() {
+		return -1
+	}
+
+	return s.Base
 }
 
 // stretchOf returns the stretch that ends at the position of a record. It is empty if someone else has moved that position.
@@ -59,6 +76,15 @@ func (s stretch) sourceOffset(record *kgo.Record) int64 {
 	}
 
 	return foreign
+}
+
+// isMirrored reports whether a record was replayed, or copied from the stretch's topic. A service may pass on the header of
+// a record that it has read, but that names another topic.
+func (s stretch) isMirrored(record *kgo.Record) bool {
+	topic := s.Prefix[:strings.IndexByte(s.Prefix, '/')+1]
+	return slices.ContainsFunc(record.Headers, func(header kgo.RecordHeader) bool {
+		return header.Key == headerOrigin && (bytes.Equal(header.Value, replayOrigin) || topic != "" && bytes.HasPrefix(header.Value, []byte(topic)))
+	})
 }
 
 // origin keeps the stretch of one run. Only the goroutine that commits uses it, or the session while that one waits.
@@ -110,8 +136,18 @@ func (o *origin) begin(ctx context.Context, swap connectors.Swap, messages *mess
 		}
 	}
 
+	o.noteBase(ctx)
 	o.stretch.Prefix = base64.RawURLEncoding.EncodeToString(end.topic[:]) + "/" + rand.Text()[:8] + "/"
 	return nil
+}
+
+// noteBase lets a hand-over tell older records of the target from newer ones, even if no copy is between them. A failure
+// must not stop the copy, and leaves the base unknown.
+func (o *origin) noteBase(ctx context.Context) {
+	topic, _ := o.sink.describeNamed(ctx, o.topic)
+	if bounds, err := o.sink.boundsOf(ctx, topic.withEpoch(topicPartition{o.topic, o.partition})); err == nil {
+		o.stretch.Base, o.stretch.BaseTopic = bounds.end, topic.id.String()
+	}
 }
 
 // findStart asks where a run without a position starts. The run's own reader has asked earlier, so its answer wasn't higher.
@@ -184,6 +220,7 @@ func (o *origin) confirm() {
 func (w *writer) addOrigin(from int, offset int64) {
 	kept := slices.DeleteFunc(w.headers[from:], func(header kgo.RecordHeader) bool { return header.Key == headerOrigin })
 	if w.headers = w.headers[:from+len(kept)]; w.origin == nil {
+		w.headers = append(w.headers, kgo.RecordHeader{Key: headerOrigin, Value: replayOrigin})
 		return
 	}
 

@@ -33,7 +33,11 @@ type blockedError struct{ error }
 func blocked(format string, args ...any) error { return blockedError{fmt.Errorf(format, args...)} }
 
 // logEntry is a committed record, with the offset that it had in the source.
-type logEntry struct{ offset, source int64 }
+type logEntry struct {
+	offset, source int64
+	// isMirrored is also set for a replayed dead letter, and for a record of another stretch of the same topic.
+	isMirrored bool
+}
 
 // logChunk has all committed records from start to end.
 type logChunk struct {
@@ -125,7 +129,7 @@ func (l *committedLog) chunkAt(ctx context.Context, offset int64, maxBytes int32
 	chunk := logChunk{offsetRange: offsetRange{start: offset}}
 	end, err := l.advance(ctx, offset, maxBytes, markerPatience, func(record *kgo.Record) {
 		chunk.start = min(chunk.start, record.Offset)
-		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record)})
+		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record), l.stretch.isMirrored(record)})
 	})
 	if chunk.end = end; err == nil {
 		l.chunks = append(l.chunks[max(0, len(l.chunks)+1-keptChunks):], chunk)
@@ -160,10 +164,10 @@ func (l *committedLog) around(ctx context.Context, from, offset, to int64, maxBy
 const interpolations = 3
 
 // search returns two records without a committed one between them. after is of the stretch and has at least the wanted source offset,
-// or it is the end of the log. before is earlier in the source, or foreign, or has the offset -1 if there is none.
-func (l *committedLog) search(ctx context.Context, wanted int64) (before, after logEntry, err error) {
-	before, after = logEntry{-1, foreign}, logEntry{l.end, l.stretch.Next}
-	for step, low, high := 1, l.start, l.end; low < high; step++ {
+// or it is tail. before is earlier in the source, or foreign, or has the offset -1 if there is none.
+func (l *committedLog) search(ctx context.Context, wanted, tail int64) (before, after logEntry, err error) {
+	before, after = logEntry{offset: -1, source: foreign}, logEntry{offset: tail, source: l.stretch.Next}
+	for step, low, high := 1, l.start, tail; low < high; step++ {
 		share := 0.5
 		if known := max(before.source, l.stretch.From); step%(interpolations+1) != 0 && known < after.source {
 			share = float64(wanted-known) / float64(after.source-known)
@@ -192,16 +196,18 @@ func (l *committedLog) search(ctx context.Context, wanted int64) (before, after 
 	return before, after, nil
 }
 
-// checkFrom reads to the end of the log, and fails at a foreign record.
-func (l *committedLog) checkFrom(ctx context.Context, offset int64) error {
+// visitEntries reads to the end of the log, or to the first error of visit.
+func (l *committedLog) visitEntries(ctx context.Context, offset int64, visit func(logEntry) error) error {
 	for {
 		entries, err := l.around(ctx, offset, offset, l.end, int32(min(scanBytes, probeBytes*(l.end-offset))))
 		if len(entries) == 0 {
 			return err
 		}
 
-		if at := slices.IndexFunc(entries, func(entry logEntry) bool { return entry.source == foreign }); at >= 0 {
-			return foreignAt(entries[at].offset)
+		for _, entry := range entries {
+			if err := visit(entry); err != nil {
+				return err
+			}
 		}
 
 		offset = entries[len(entries)-1].offset + 1
@@ -229,8 +235,9 @@ func (m mirroredLog) firstInSource(ctx context.Context, from, to int64) (int64, 
 
 var errNotPassed = errors.New("the mirror hasn't passed the group yet")
 
-// translate returns the offset in the target from which a consumer gets the copies of the source's records from offset on.
-func (m mirroredLog) translate(ctx context.Context, offset int64) (int64, error) {
+// translate returns the offset in the target from which a consumer gets the copies of the source's records from offset on, and
+// then the records from tail on.
+func (m mirroredLog) translate(ctx context.Context, offset, tail int64) (int64, error) {
 	copied := m.target.stretch
 	if offset > copied.Next { // only markers and aborted records may be between them
 		if first, err := m.firstInSource(ctx, copied.Next, offset); err != nil || first >= 0 {
@@ -240,7 +247,7 @@ func (m mirroredLog) translate(ctx context.Context, offset int64) (int64, error)
 		offset = copied.Next
 	}
 
-	before, after, err := m.target.search(ctx, offset)
+	before, after, err := m.target.search(ctx, offset, tail)
 	if isWhole := before.offset < 0 && m.target.start == 0 && copied.From <= offset; err != nil || isWhole || before.source != foreign {
 		return after.offset, err
 	}

@@ -29,6 +29,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/middleware"
+	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -46,6 +47,10 @@ func TestGroups(t *testing.T) {
 	t.Parallel()
 	n := &groupsNode{token: strings.Repeat("t", 40), first: harness.Kafka(t)}
 	n.second = harness.StartKafka(t, harness.KafkaOptions{Properties: map[string]string{"log.cleaner.backoff.ms": "100"}})
+
+	// This is the first request for a group in that cluster.
+	succeed(t, newTestSource(t, n.second, n.second.Topic(t, 1), func(c *Config, _ *route.Spec) { c.GroupID = "first" }).Check(t.Context()))
+
 	access := client.Access{TokenFile: filepath.Join(t.TempDir(), "token")}
 	succeed(t, os.WriteFile(access.TokenFile, []byte(n.token), 0o600))
 
@@ -61,13 +66,16 @@ func TestGroups(t *testing.T) {
 	t.Cleanup(n.api.Close)
 
 	for name, test := range map[string]func(*testing.T, *groupsNode){
-		"every offset":    everyOffsetIsTranslatedLikeAPlainScan,
-		"compaction":      compactionOnEitherSideKeepsOffsetsExact,
-		"move":            aGroupFollowsUntilItIsHandedOver,
-		"frozen follower": aFrozenFollowerCannotMoveAGroupAfterItsHandOver,
-		"broken order":    aBrokenOrderBlocksAGroup,
-		"replay":          aReplayedLetterBlocksAGroup,
-		"other topics":    aTargetThatLacksRecordsBlocksAGroup,
+		"every offset":      everyOffsetIsTranslatedLikeAPlainScan,
+		"compaction":        compactionOnEitherSideKeepsOffsetsExact,
+		"move":              aGroupFollowsUntilItIsHandedOver,
+		"frozen follower":   aFrozenFollowerCannotMoveAGroupAfterItsHandOver,
+		"broken order":      aBrokenOrderBlocksAGroup,
+		"replay":            aReplayedLetterBlocksAGroup,
+		"moved producer":    aGroupCanMoveAfterItsProducer,
+		"fail-back":         aFailBackReturnsOnlyNewRecords,
+		"refused fail-back": aFailBackThatWouldSkipARecordStops,
+		"other topics":      aTargetThatLacksRecordsBlocksAGroup,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -269,6 +277,9 @@ func (m *testMirror) compareEveryOffset(partitions int, written map[string]int64
 		log, err := found.openLog(place)
 		succeed(m.t, err)
 
+		tail, err := log.findTail(m.t.Context())
+		succeed(m.t, err)
+
 		copies := m.scan(m.to, place.inSource.Partition)
 		for offset := range log.source.end + 1 {
 			want := log.target.end
@@ -277,7 +288,7 @@ func (m *testMirror) compareEveryOffset(partitions int, written map[string]int64
 			}
 
 			log.target.chunks = nil
-			if got, err := log.translate(m.t.Context(), offset); got != want || err != nil {
+			if got, err := log.translate(m.t.Context(), offset, tail); got != want || err != nil {
 				m.t.Fatalf("%s: offset %d gives %d, want %d: %v", place.Partition, offset, got, want, err)
 			}
 		}
@@ -511,9 +522,49 @@ func aBrokenOrderBlocksAGroup(t *testing.T, n *groupsNode) {
 	m.commit(m.from, "beyond", 101)
 	m.expectRefusal("beyond", connectors.GroupBlocked, "after the end")
 
-	m.to.Produce(t, &kgo.Record{Topic: m.topic, Value: []byte("foreign")})
+	m.writeOwn(200)
 	m.commit(m.from, "last", 100)
-	m.expectRefusal("last", connectors.GroupBlocked, "another producer")
+	m.expectMove("last", 200)
+}
+
+// writeOwn writes to partition 0 of the target, like a producer that has moved. Its records have the times of old events.
+func (m *testMirror) writeOwn(count int) {
+	var records []*kgo.Record
+	for n := range count {
+		records = append(records, &kgo.Record{Topic: m.topic, Value: fmt.Append(nil, "own ", n), Timestamp: time.Now().Add(-time.Hour)})
+	}
+
+	m.to.Produce(m.t, records...)
+}
+
+func aGroupCanMoveAfterItsProducer(t *testing.T, n *groupsNode) {
+	m := n.newMirror(t, n.first, n.second, 1)
+	m.write(0, 30)
+	m.start(fromEarliest)
+	m.writeOwn(100)
+	m.commit(m.from, "done", 30)
+	m.expectMove("done", 100)
+	m.commit(m.from, "lagging", 5)
+	m.expectMove("lagging", 125)
+
+	// No copy shows where the new records begin.
+	m = n.newMirror(t, n.first, n.second, 1)
+	m.write(0, 3)
+	m.to.CreateTopic(t, m.topic, 1)
+	m.writeOwn(2)
+	m.start("") // at the end
+	m.writeOwn(40)
+	m.commit(m.from, "idle", 3)
+	m.expectMove("idle", 40)
+
+	// Earlier releases store no base.
+	found := m.survey(listing)
+	log, err := found.openLog(found.groups[0].places[0])
+	succeed(t, err)
+	log.target.stretch.BaseTopic = ""
+	if tail, err := log.findTail(t.Context()); !errors.As(err, &blockedError{}) {
+		t.Errorf("without a base: %d, %v", tail, err)
+	}
 }
 
 func aTargetThatLacksRecordsBlocksAGroup(t *testing.T, n *groupsNode) {

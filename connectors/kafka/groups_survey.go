@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -309,10 +310,11 @@ func (s *survey) judge(name string) (_ connectors.GroupState, reason string) {
 // translateAll handles the groups of one partition.
 func (s *survey) translateAll(ctx context.Context, places []*groupPlace) {
 	log, err := s.openLog(places[0])
+	findTail := sync.OnceValues(func() (int64, error) { return log.findTail(ctx) })
 	for _, place := range places {
 		place.SourceEnd, place.TargetEnd, place.err = log.source.end, log.target.end, err
 		if state := place.group.State; err == nil && (state == connectors.GroupReady || s.purpose == following && state != connectors.GroupMoved) {
-			place.err = s.translate(ctx, log, place)
+			place.err = s.translate(ctx, log, place, findTail)
 		}
 	}
 }
@@ -342,7 +344,7 @@ func (s *survey) openLog(place *groupPlace) (log mirroredLog, err error) {
 	return log, nil
 }
 
-func (s *survey) translate(ctx context.Context, log mirroredLog, place *groupPlace) (err error) {
+func (s *survey) translate(ctx context.Context, log mirroredLog, place *groupPlace, findTail func() (int64, error)) error {
 	offset, copied := place.Source, log.target.stretch
 	if offset > log.source.end {
 		return blocked("the group's offset %d is after the end of the source, %d", offset, log.source.end)
@@ -353,12 +355,18 @@ func (s *survey) translate(ctx context.Context, log mirroredLog, place *groupPla
 	}
 
 	translated, mark := place.Target, followMark+copied.Prefix+strconv.FormatInt(offset, 10)
-	if place.inTarget.Metadata != mark || translated < log.target.start || s.purpose == handingOver {
-		if translated, err = log.translate(ctx, offset); err != nil {
-			return err
-		}
-	} else if s.purpose == following {
+	isCurrent := place.inTarget.Metadata == mark && translated >= log.target.start && s.purpose != handingOver
+	if isCurrent && s.purpose == following {
 		return nil
+	}
+
+	tail, err := findTail()
+	if err == nil && !isCurrent {
+		translated, err = log.translate(ctx, offset, tail)
+	}
+
+	if err != nil {
+		return err
 	}
 
 	place.translated, place.metadata = translated, mark
@@ -366,7 +374,7 @@ func (s *survey) translate(ctx context.Context, log mirroredLog, place *groupPla
 	case s.purpose == following:
 		return nil
 	case s.purpose == listing:
-		return log.target.checkFrom(ctx, max(translated, log.target.end-listedTail))
+		return log.target.checkFrom(ctx, max(translated, log.target.end-listedTail), tail)
 	case place.Target > translated && !strings.HasPrefix(place.inTarget.Metadata, followMark):
 		return blocked("the group is further on in the target, at offset %d instead of %d (if it hasn't moved yet, delete the group there)", place.Target, translated)
 	}
@@ -376,5 +384,5 @@ func (s *survey) translate(ctx context.Context, log mirroredLog, place *groupPla
 		place.metadata = ""
 	}
 
-	return log.target.checkFrom(ctx, translated)
+	return log.target.checkFrom(ctx, translated, tail)
 }
