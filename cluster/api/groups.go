@@ -39,7 +39,7 @@ func (s *Server) listGroups(r *http.Request) (any, error) {
 		groups, err := s.cfg.Catalog.Groups(ctx, name)
 		return Groups{append([]connectors.Group{}, groups...)}, err
 	}
-	if isLocal {
+	if isLocal || s.cfg.Coordinator == nil { // mqbctl run has no other nodes
 		return local()
 	}
 

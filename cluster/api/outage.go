@@ -51,7 +51,7 @@ func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, e
 	defer cancel(nil)
 
 	go func() {
-		for wait.Sleep(ctx, probeInterval) == nil {
+		for s.cfg.Coordinator != nil && wait.Sleep(ctx, probeInterval) == nil {
 			began := time.Now()
 			err := probeCoordinator(ctx, s.cfg.Coordinator, s.cfg.Keys, probeTimeout)
 			if err != nil && time.Since(began) >= probeTimeout { // the handler sees a quick error itself

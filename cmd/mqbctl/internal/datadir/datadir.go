@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
 	"github.com/mqbridge/mqb/connectors/builtin"
@@ -21,6 +22,18 @@ func Open(dir string) (*catalog.Catalog, func(), error) {
 func HasState(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "raft", "raft.db"))
 	return err == nil
+}
+
+// CheckState refuses a directory without state.
+func CheckState(dir string) error {
+	if HasState(dir) {
+		return nil
+	}
+
+	return &api.Error{
+		Message: dir + " has no state of mqbctl run or copy", Code: api.CodeNotFound,
+		Hint: "use the --data-dir of the run; the default was .mqb in its working directory",
+	}
 }
 
 // Default is the state directory, relative to the working directory.

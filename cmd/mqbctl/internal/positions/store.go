@@ -48,11 +48,8 @@ func withPositions(c *cli.App, dir *string, run func(*cobra.Command, []string, p
 
 // withLocalPositions opens the positions that run or copy left in dir. It fails while a run uses dir.
 func withLocalPositions(dir string, use func(positionStore) error) error {
-	if !datadir.HasState(dir) {
-		return &api.Error{
-			Message: dir + " has no state of mqbctl run or copy", Code: api.CodeNotFound,
-			Hint: "use the --data-dir of the run; the default was .mqb in its working directory",
-		}
+	if err := datadir.CheckState(dir); err != nil {
+		return err
 	}
 
 	cat, closeState, err := datadir.Open(dir)

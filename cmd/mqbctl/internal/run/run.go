@@ -197,6 +197,8 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 		return false, err
 	}
 
+	defer l.serveGroups(list)()
+
 	l.reportGuarantees(list)
 	read, err := l.runNode(ctx, node)
 	return read > 0, err
@@ -228,6 +230,21 @@ type LocalRun struct {
 	left     []actors.Run   // partitions that stopped while draining
 	slept    []partitionKey // partitions that have ended, and whose files are gone
 	rested   Summary        // the counts of scheduled runs that have ended
+}
+
+// serveGroups lets mqbctl groups reach the routes whose consumer groups follow. The routes also run if that fails.
+func (l *LocalRun) serveGroups(list []catalog.Explanation) (stop func()) {
+	if !slices.ContainsFunc(list, func(e catalog.Explanation) bool { return catalog.HasGroups(e.Spec) }) {
+		return func() {}
+	}
+
+	stop, err := datadir.ServeGroups(l.Options.DataDir, l.catalog)
+	if err != nil {
+		l.Warn([]string{"mqbctl groups cannot reach this run: " + err.Error()})
+		return func() {}
+	}
+
+	return stop
 }
 
 // reportGuarantees names the guarantee of each route on standard error. A copy only logs it, and so does a run
