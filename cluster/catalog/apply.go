@@ -145,16 +145,20 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		}
 	}
 
-	holders, err := c.findSessionHolders(ctx, defs...)
+	others, err := c.findNeighbors(ctx, defs...)
 	if err != nil {
 		return nil, err
 	}
 
-	if opts.Atomic {
-		return c.applyAtomically(ctx, defs, holders, opts)
+	if opts.Prune {
+		others.forgetMirrorsExcept(defs)
 	}
 
-	results := applyEach(ctx, defs, func(i int) (Result, error) { return c.applyOne(ctx, defs[i], holders, opts) })
+	if opts.Atomic {
+		return c.applyAtomically(ctx, defs, others, opts)
+	}
+
+	results := applyEach(ctx, defs, func(i int) (Result, error) { return c.applyOne(ctx, defs[i], others, opts) })
 	if opts.Prune {
 		return c.prune(ctx, defs, results, opts.DryRun)
 	}
@@ -198,7 +202,7 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("route %s: %w", name, ErrOutOfTime)
 }
 
-func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (res Result, err error) {
+func (c *Catalog) applyOne(ctx context.Context, def definition, others neighbors, opts ApplyOptions) (res Result, err error) {
 	entry, err := c.findSettled(ctx, def.Spec.Name)
 	if err != nil {
 		return Result{}, err
@@ -209,9 +213,9 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionH
 	}
 
 	if old := c.storedOutboxSpec(entry); old != nil || def.Spec.Outbox != nil {
-		res, err = c.applyWithOutbox(ctx, entry, old, def, holders, opts)
+		res, err = c.applyWithOutbox(ctx, entry, old, def, others, opts)
 	} else {
-		res, err = c.storeRoute(ctx, entry, def, holders, opts)
+		res, err = c.storeRoute(ctx, entry, def, others, opts)
 	}
 
 	res.Guarantee = def.inferred.Guarantee
@@ -231,7 +235,7 @@ func (c *Catalog) newRoute(ctx context.Context, uid, spec string) lease.Route {
 }
 
 // storeRoute creates or changes a route. entry is the stored one, or nil.
-func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, holders sessionHolders, opts ApplyOptions) (_ Result, err error) {
+func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, others neighbors, opts ApplyOptions) (_ Result, err error) {
 	name := def.Spec.Name
 	for try := range maxTries {
 		if try > 0 {
@@ -259,7 +263,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			return Result{}, err
 		}
 
-		if err := holders.check(def); err != nil {
+		if err := others.check(def); err != nil {
 			return Result{}, err
 		}
 

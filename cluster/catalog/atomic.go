@@ -61,7 +61,7 @@ func (c *Catalog) asTransaction(write plannedWrite) transaction {
 }
 
 // applyAtomically applies and prunes routes in one transaction, or not at all.
-func (c *Catalog) applyAtomically(ctx context.Context, defs []definition, holders sessionHolders, opts ApplyOptions) ([]Result, error) {
+func (c *Catalog) applyAtomically(ctx context.Context, defs []definition, others neighbors, opts ApplyOptions) ([]Result, error) {
 	if opts.Position != PositionAuto && opts.Position != PositionKeep {
 		return nil, &Refusal{
 			Reason: "--atomic cannot move positions, since their stores are not part of its transaction",
@@ -70,7 +70,7 @@ func (c *Catalog) applyAtomically(ctx context.Context, defs []definition, holder
 	}
 
 	for range maxTries {
-		results, writes, txn, err := c.planAll(ctx, defs, holders, opts)
+		results, writes, txn, err := c.planAll(ctx, defs, others, opts)
 		if err != nil {
 			return nil, err
 		}
@@ -105,10 +105,10 @@ func (c *Catalog) applyAtomically(ctx context.Context, defs []definition, holder
 }
 
 // planAll checks all routes, and returns their writes.
-func (c *Catalog) planAll(ctx context.Context, defs []definition, holders sessionHolders, opts ApplyOptions) (results []Result, writes []plannedWrite, txn transaction, err error) {
+func (c *Catalog) planAll(ctx context.Context, defs []definition, others neighbors, opts ApplyOptions) (results []Result, writes []plannedWrite, txn transaction, err error) {
 	plans := make([][]plannedWrite, len(defs))
 	results = applyEach(ctx, defs, func(i int) (Result, error) {
-		return c.applyOne(ctx, defs[i], holders, ApplyOptions{Position: opts.Position, plan: &plans[i]})
+		return c.applyOne(ctx, defs[i], others, ApplyOptions{Position: opts.Position, plan: &plans[i]})
 	})
 
 	writes = slices.Concat(plans...)

@@ -189,12 +189,13 @@ func (c *Catalog) Pause(ctx context.Context, name string) error { return c.setPa
 func (c *Catalog) Resume(ctx context.Context, name string) error {
 	// A route that this node can't decode is resumed without the check. setPaused reports a missing one.
 	if _, def, err := c.getDefinition(ctx, name); err == nil {
-		holders, err := c.findSessionHolders(ctx, def)
+		others, err := c.findNeighbors(ctx, def)
 		if err != nil {
 			return err
 		}
 
-		if err := holders.check(def); err != nil {
+		delete(others.paused, name)
+		if err := others.check(def); err != nil {
 			return err
 		}
 	}

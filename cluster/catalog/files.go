@@ -43,14 +43,14 @@ func (c *Catalog) ApplyOnce(ctx context.Context, file []byte, opts ApplyOptions,
 	}
 
 	defs = slices.DeleteFunc(defs, func(def definition) bool { return def.Spec.IsDrainer() })
-	holders, err := c.findSessionHolders(ctx, defs...)
+	others, err := c.findNeighbors(ctx, defs...)
 	if err != nil {
 		return nil, state, err
 	}
 
 	routes := make([]fileRoute, len(defs))
 	results := applyEach(ctx, defs, func(i int) (Result, error) {
-		routes[i] = fileRoute{Catalog: c, def: defs[i], holders: holders, stamp: state[defs[i].Spec.Name]}
+		routes[i] = fileRoute{Catalog: c, def: defs[i], others: others, stamp: state[defs[i].Spec.Name]}
 		return routes[i].apply(ctx)
 	})
 
@@ -102,9 +102,9 @@ func (c *Catalog) Drift(ctx context.Context, results []Result) (drift []string, 
 // fileRoute is one route in a call of ApplyOnce.
 type fileRoute struct {
 	*Catalog
-	def     definition
-	holders sessionHolders
-	stamp   string
+	def    definition
+	others neighbors
+	stamp  string
 }
 
 var errRecordChanged = errors.New("another node was faster")
@@ -201,7 +201,7 @@ func (f *fileRoute) whyNotNewest(entry *Entry, record lease.FileRecord, content 
 func (f *fileRoute) applyAndRecord(ctx context.Context, entry *Entry, record lease.FileRecord, revision int64) (Result, error) {
 	isRetry := record.RefusedBy != ""
 	record.RefusedBy = ""
-	res, refusal := f.applyOne(ctx, f.def, f.holders, ApplyOptions{with: f.recordWrite(record, revision)})
+	res, refusal := f.applyOne(ctx, f.def, f.others, ApplyOptions{with: f.recordWrite(record, revision)})
 	switch {
 	case refusal == nil && res.Outcome != Unchanged:
 		f.stamp = record.Stamp

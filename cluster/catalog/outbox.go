@@ -45,7 +45,7 @@ func (c *Catalog) storedOutboxSpec(entry *Entry) *route.Spec {
 }
 
 // applyWithOutbox applies a route that has an outbox, or had one. old is the stored route, if that has one.
-func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.Spec, def definition, holders sessionHolders, opts ApplyOptions) (Result, error) {
+func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.Spec, def definition, others neighbors, opts ApplyOptions) (Result, error) {
 	name := def.Spec.Name
 	if old != nil && old.IsDrainer() {
 		return Result{}, &Refusal{Route: name, Reason: "this is the name of the drainer of route " + old.Outbox.Intake.Name, Hint: "choose another name"}
@@ -62,7 +62,7 @@ func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.
 
 		preview := opts
 		preview.DryRun = true
-		res, err := c.storeRoute(ctx, entry, def, holders, preview)
+		res, err := c.storeRoute(ctx, entry, def, others, preview)
 		if err == nil {
 			err = c.checkDrained(ctx, old, leaveHint(name))
 		}
@@ -82,7 +82,7 @@ func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.
 		}
 	}
 
-	res, err := c.storeRoute(ctx, entry, def, holders, opts)
+	res, err := c.storeRoute(ctx, entry, def, others, opts)
 	if err != nil || opts.DryRun {
 		return res, err
 	}

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -42,32 +41,6 @@ func sessionsOf(registry *connectors.Registry, spec *route.Spec) []namedSession 
 
 // sessionHolders maps session names to the routes that use them. Paused routes use none.
 type sessionHolders map[string][]string
-
-// findSessionHolders decodes all stored routes, unless none of defs names a session.
-func (c *Catalog) findSessionHolders(ctx context.Context, defs ...definition) (sessionHolders, error) {
-	holders := sessionHolders{}
-	if !slices.ContainsFunc(defs, func(def definition) bool { return len(def.sessions) > 0 }) {
-		return holders, nil
-	}
-
-	entries, err := c.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	for _, entry := range entries {
-		if entry.Route.Paused {
-			continue
-		}
-
-		// A route that this node can't read must not block all others.
-		if stored, err := c.decodeStored(entry, entry.Route.Spec); err == nil {
-			holders.add(stored)
-		}
-	}
-
-	return holders, nil
-}
 
 func (h sessionHolders) add(def definition) {
 	for _, session := range def.sessions {

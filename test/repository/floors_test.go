@@ -17,7 +17,7 @@ import (
 var floors = [][]string{
 	{"access", "auth", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "kafkatopic", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "version", "wait", "wording"},
 	{"combine", "copycheck", "fault", "growth", "memory", "message", "panics", "throttle"},
-	{"displaced", "removal", "route", "sqllex", "steppath"},
+	{"displaced", "mirrorloop", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "urltemplate"},
 	{"db", "sqlconns"},
 	{"lease"},

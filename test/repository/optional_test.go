@@ -23,12 +23,12 @@ var otherInterfaces = []string{
 	"actors.separateLog",                                  // only Kafka keeps positions apart from the data of a transaction
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
-	"growth.Metered",      // only the built-in steps can stop inside a batch
-	"catalog.divider",     // only files and buckets are divided by their settings
-	"catalog.mirrorInput", // only Kafka has mirrors
-	"idle.Keeper",         // only files can be deleted under a sleeping partition
-	"parts.managedPlace",  // only the built-in places have an index
-	"throttle.Pacer",      // only the limiter sets a pace
+	"growth.Metered",                            // only the built-in steps can stop inside a batch
+	"catalog.divider",                           // only files and buckets are divided by their settings
+	"catalog.failBackInput", "mirrorloop.Input", // only Kafka has mirrors
+	"idle.Keeper",        // only files can be deleted under a sleeping partition
+	"parts.managedPlace", // only the built-in places have an index
+	"throttle.Pacer",     // only the limiter sets a pace
 }
 
 // isEngine reports whether a package handles the connectors of others.

@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/mirrorloop"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -68,6 +69,19 @@ func checkStepOrder(list []catalog.Explanation) error {
 	return nil
 }
 
+// checkMirrors refuses two routes that mirror in opposite directions. The decoder doesn't, since a node must start with the
+// routes that it has.
+func checkMirrors(list []catalog.Explanation) error {
+	specs := lists.Map(list, func(e catalog.Explanation) *route.Spec { return e.Spec })
+	for _, spec := range slices.Backward(specs) {
+		if err := mirrorloop.Check(spec, specs); err != nil {
+			return &catalog.Invalid{Problems: []error{fmt.Errorf("%s: route %s: %w (%s)", spec.Input.Where, spec.Name, err, mirrorloop.Hint)}}
+		}
+	}
+
+	return nil
+}
+
 // checkedRoute is the result of validate for one route.
 type checkedRoute struct {
 	Route     string `json:"route"`
@@ -102,7 +116,7 @@ If the file has types that only your nodes have, the node at --server checks it.
 				return &api.Error{Message: "--connect: the file is valid, but mqbctl cannot connect with types that only the nodes have", Code: api.CodeUsage, Hint: "leave out --connect"}
 			}
 
-			if err := checkFiles(c, list); err != nil {
+			if err := cmp.Or(checkMirrors(list), checkFiles(c, list)); err != nil {
 				return err
 			}
 
