@@ -98,7 +98,7 @@ func TestRolesLimitWhatATokenMayDo(t *testing.T) {
 		"POST /v1/leave": 2, "POST /v1/nodes/n1/drain": 2, "POST /v1/routes/r/pause": 2, "POST /v1/routes/r/checkpoints/reset": 2,
 		"GET /v1/backup": 3, "POST /v1/apply": 3, "POST /v1/validate": 3, "POST /v1/explain": 3, "DELETE /v1/routes/r": 3,
 		"GET /v1/routes/r/versions": 1, "GET /v1/routes/r/leftovers": 1, "POST /v1/routes/r/rollback": 3, "POST /v1/routes/r/purge": 3,
-		"GET /v1/routes/r/groups": 1, "POST /v1/routes/r/groups/hand-over": 2,
+		"GET /v1/routes/r/groups": 1, "GET /v1/routes/r/verify": 2, "POST /v1/routes/r/groups/hand-over": 2,
 		"GET /v1/routes/r/steps": 1, "GET /v1/routes/r/sync": 1, "POST /v1/routes/r/preview": 2, "GET /v1/routes/r/preview/local": 3,
 		"DELETE /v1/nodes/n1": 3, "POST /v1/routes/r/checkpoints/adopt": 3,
 	} {

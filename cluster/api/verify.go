@@ -123,7 +123,7 @@ func (s *Server) serveVerify(w http.ResponseWriter, r *http.Request) {
 func (s *Server) verifyRoute(ctx context.Context, name string, req VerifyRequest, isLocal bool) (_ CopyReport, err error) {
 	defer s.catchPanic(&err)
 
-	if isLocal {
+	if isLocal || s.cfg.Coordinator == nil {
 		return s.verifyHere(ctx, name, req)
 	}
 

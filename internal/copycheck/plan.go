@@ -54,11 +54,13 @@ func (p *plan) recopyAdvice(target Topic) string {
 	switch {
 	case p.target.IsBackup:
 		return "keep the source, and make a new backup with another prefix and another route"
+	case p.source.IsBackup:
+		return "keep the backup, and restore it into a new topic that has enough retention"
 	case p.options.HasMoved:
 		return "keep the source, and copy it into another topic: this one has records of other producers"
 	}
 
-	return fmt.Sprintf("keep the source, and copy the topic again: pause the route, delete %s in the target, reset each of its partitions with mqbctl checkpoint reset, and resume", target.Name)
+	return fmt.Sprintf("keep the source, and copy the topic again: pause the route, delete %s in the target, run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", target.Name, p.options.Route)
 }
 
 func (p *plan) addTopic(name string, source Topic) {

@@ -116,7 +116,7 @@ func TestABackupAndItsRestoreAreProvedFromAFile(t *testing.T) {
 
 	expectCtl(t, 0, []string{"verify", orphan, "--backup-only"}, "read 31 records in 2 partitions of the backup, without its source: 0 faults")
 
-	parts, _ := filepath.Glob(filepath.Join(folder, "*part-*"))
+	parts, _ := filepath.Glob(filepath.Join(folder, "*", "*", "*", "part-*"))
 	if len(parts) != 4 {
 		t.Fatalf("the backup has the parts %q", parts)
 	}

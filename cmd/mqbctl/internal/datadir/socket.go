@@ -41,6 +41,7 @@ func ServeGroups(dir string, routes *catalog.Catalog) (stop func(), err error) {
 	calls := http.NewServeMux()
 	calls.Handle("/v1/routes/{route}/groups", server.Handler)
 	calls.Handle("/v1/routes/{route}/groups/hand-over", server.Handler)
+	calls.Handle("/v1/routes/{route}/verify", server.Handler) // a hand-over runs the quick check
 	server.Handler = calls
 	go func() { _ = server.Serve(listener) }() // it ends with stop
 
