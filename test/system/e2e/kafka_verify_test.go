@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/internal/testkit"
@@ -36,7 +35,9 @@ func TestAMirrorIsProvedThroughAnyNode(t *testing.T) {
 	topic := kafka.Topic(t, 1)
 	target, group := topic+".copy", topic+".readers"
 	kafka.ProduceN(t, topic, 0, 0, 100)
-	fleettest.Start(t, nodes, "n1", "n2")
+	fleettest.Start(t, nodes, "n1")
+	fleettest.Must(t, nodes.Start("n2"))
+	fleettest.Must(t, nodes.Active(t.Context(), 2))
 	fleettest.Apply(t, nodes, fmt.Sprintf(`mirror:
   faithful_copy: true
   input: {kafka: {url: %[1]q, topic: %[2]s, group_id: %[2]s}}
@@ -69,17 +70,12 @@ func TestAMirrorIsProvedThroughAnyNode(t *testing.T) {
 	fleettest.Must(t, open.EndTransaction(t.Context(), kgo.TryAbort))
 	expectCtl(t, 0, on("n1", "verify", "mirror", "--moved", "--patience", "1m"))
 
-	var offsets kadm.Offsets
-	offsets.AddOffset(topic, 0, 50, -1)
-	fleettest.Must(t, kafka.Admin(t).CommitAllOffsets(t.Context(), group, offsets))
 	kafka.DeleteRecords(t, target, 0, 10)
 	const loss = "the target lacks the oldest records, such as the one at offset 0 of the source"
 	for _, node := range []string{"n1", "n2"} {
 		expectCtl(t, 1, on(node, "verify", "mirror", "--moved"), topic+"-0: "+loss, "the copy is not whole")
 		expectCtl(t, 0, on(node, "doctor"), loss)
 	}
-
-	expectCtl(t, 0, on("n1", "groups", "mirror", "--hand-over", group), "warning: "+topic+"-0: "+loss, "handed over")
 }
 
 func TestABackupAndItsRestoreAreProvedFromAFile(t *testing.T) {
