@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/mqbridge/mqb/cluster/api"
+	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	runcmd "github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
@@ -44,6 +46,14 @@ func TestGroupsReachesARunBeforeAndAfterItsEnd(t *testing.T) {
 		t.Helper()
 		if r := mqbctl(t, "", "groups", "mirror", "--data-dir", dir); r.code != 0 || !strings.Contains(r.out, topic) {
 			t.Errorf("list: %+v", r)
+		}
+
+		err := datadir.WithGroups(dir, func(cl *client.Client) error {
+			_, err := cl.Verify(t.Context(), "mirror", api.VerifyRequest{Quick: true, SkipLag: true})
+			return err
+		})
+		if err != nil {
+			t.Errorf("the quick check of a hand-over: %v", err)
 		}
 
 		if r := mqbctl(t, "", "groups", "mirror", "--data-dir", dir, "--hand-over", "other"); !strings.Contains(r.err, "doesn't name it") {

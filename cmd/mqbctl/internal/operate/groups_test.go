@@ -23,6 +23,8 @@ func TestGroupsShowsBothSidesAndPassesOnARefusal(t *testing.T) {
 			_, _ = io.WriteString(w, `{"groups": [`+group+`]}`)
 		case `/v1/routes/mirror/groups/hand-over{"group":"a","wait_seconds":60}`:
 			_, _ = io.WriteString(w, group)
+		case "/v1/routes/mirror/verify":
+			_, _ = io.WriteString(w, ` {"report": {"differences": [{"kind": "missing", "topic": "t", "partition": 0, "text": "it lacks records"}]}}`)
 		default:
 			http.Error(w, `{"error": "it has consumers", "code": "refused"}`, http.StatusConflict)
 		}
@@ -32,12 +34,12 @@ func TestGroupsShowsBothSidesAndPassesOnARefusal(t *testing.T) {
 	for args, want := range map[string]string{
 		"mirror":               "a ready 1 3 - -",
 		"mirror --offsets":     "a t-0 7 10 - 12 -",
-		"mirror --hand-over a": "a: handed over with 1 partition",
+		"mirror --hand-over a": "warning: t-0: it lacks records warning: the copy has 1 difference: keep the source, and run mqbctl verify a: handed over with 1 partition",
 		"mirror --hand-over b": "failed: it has consumers",
 		"mirror --wait 1s":     "failed: --wait needs --hand-over",
 	} {
 		var out strings.Builder
-		cmd := GroupsCommand(&cli.App{Out: &out, Server: node.URL})
+		cmd := GroupsCommand(&cli.App{Out: &out, Err: &out, Server: node.URL})
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetArgs(strings.Fields(args))
 		if err := cmd.ExecuteContext(t.Context()); err != nil {
