@@ -112,6 +112,7 @@ func (c *Config) validateDestination(side route.Side) (errs []error) {
 	hasLimit := c.MaxDestinations != 0 && c.MaxDestinations != defaultMaxDestinations
 	refuse(hasLimit && compiled.topic == nil, "max_destinations: needs an output whose topic is a template (remove the key)")
 	refuse(c.LikeSource != nil && side == route.Input, "like_source: only outputs take it (remove the key)")
+	refuse(c.FollowSettings && side == route.Input, "follow_settings: only outputs take it (remove the key)")
 	refuse(len(c.Headers.Map()) > 0 && side == route.Input, "headers: only outputs take them (remove the key)")
 	return errs
 }

@@ -58,6 +58,10 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	}
 
 	b.AddText(propertyPartition, r.placement)
+	if r.marksCompressed && rec.Attrs.CompressionType() != 0 {
+		b.AddMeta(metaCompressed, yes)
+	}
+
 	if r.settings != "" {
 		b.AddText(propertySettings, r.settings)
 	}
@@ -109,6 +113,9 @@ func (w *writer) setProperties(b *message.Batch, first int) {
 		w.losses.Count(b, m)
 		topic := w.sink.topics.get(r.Topic)
 		partition, partitions, isFromKafka := sourcePartition(b, m)
+		if isFromKafka {
+			w.noteCompression(r, &topic, b, m)
+		}
 
 		millis, hasTime := faithful.Number(b, m, faithful.Timestamp)
 		switch {

@@ -45,7 +45,7 @@ func (c *Config) validateGroups(side route.Side) (errs []error) {
 
 // CheckRoute implements route.RouteChecker. Each partition of the target must have the records of one source partition, in order.
 func (c *Config) CheckRoute(spec *route.Spec) (problems []*route.ConfigError) {
-	problems = append(c.checkLikeSource(spec), c.checkPartitionBy(spec)...)
+	problems = slices.Concat(c.checkLikeSource(spec), c.checkFollowSettings(spec), c.checkPartitionBy(spec))
 	refuse := func(isWrong bool, why, hint string) {
 		if isWrong && c.FollowsGroups() {
 			problems = append(problems, &route.ConfigError{Field: "groups", Msg: why, Hint: hint})

@@ -54,6 +54,17 @@ var probeDecompressor = kgo.DefaultDecompressor()
 
 // fetch returns a chunk that ends after offset, unless a transaction is open there.
 func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32) (chunk logChunk, err error) {
+	records, next, err := l.fetchRecords(ctx, offset, maxBytes)
+	chunk.start, chunk.end = offset, next
+	for _, record := range records {
+		chunk.start = min(chunk.start, record.Offset)
+		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record)})
+	}
+
+	return chunk, err
+}
+
+func (l *committedLog) fetchRecords(ctx context.Context, offset int64, maxBytes int32) (records []*kgo.Record, next int64, err error) {
 	partition := kmsg.NewFetchRequestTopicPartition()
 	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = l.partition, offset, maxBytes
 	request := kmsg.NewPtrFetchRequest()
@@ -62,12 +73,12 @@ func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32) 
 
 	response, err := l.client.Broker(int(l.info.leaders[l.partition].id)).RetriableRequest(ctx, request)
 	if err != nil {
-		return chunk, err
+		return nil, 0, err
 	}
 
 	answer := response.(*kmsg.FetchResponse)
 	if len(answer.Topics) != 1 || len(answer.Topics[0].Partitions) != 1 {
-		return chunk, kerr.ErrorForCode(answer.ErrorCode) // a broker that throttles us sends nothing
+		return nil, 0, kerr.ErrorForCode(answer.ErrorCode) // a broker that throttles us sends nothing
 	}
 
 	unpackTurns <- struct{}{}
@@ -76,13 +87,7 @@ func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32) 
 	// The batch that has offset may begin earlier.
 	options := kgo.ProcessFetchPartitionOpts{Topic: l.topic, Partition: l.partition, Offset: l.start, IsolationLevel: kgo.ReadCommitted()}
 	fetched, next := kgo.ProcessFetchPartition(options, &answer.Topics[0].Partitions[0], probeDecompressor, nil)
-	chunk.start, chunk.end = offset, next
-	for _, record := range fetched.Records {
-		chunk.start = min(chunk.start, record.Offset)
-		chunk.entries = append(chunk.entries, logEntry{record.Offset, l.stretch.sourceOffset(record)})
-	}
-
-	return chunk, fetched.Err
+	return fetched.Records, next, fetched.Err
 }
 
 func (l *committedLog) chunkAt(ctx context.Context, offset int64, maxBytes int32) (logChunk, error) {

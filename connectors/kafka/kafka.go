@@ -19,7 +19,7 @@
 // may then arrive after its repeat.
 //
 // With compression, only the broker knows whether a record fits. So the writer sends at most the topic's limit
-// at a time, and a larger record alone.
+// at a time, and a larger record alone. A faithful copy compresses such a record even if no codec is set.
 package kafka
 
 import (
@@ -62,7 +62,8 @@ type Config struct {
 	MaxDestinations int                    `yaml:"max_destinations" min:"0" default:"1000" doc:"Outputs: the number of topics that a template may choose on one node. A message for one more is bad. 0 means no limit. With like_source, the default is no limit."`
 	CreateTopic     *bool                  `yaml:"create_topic" default:"true" doc:"Outputs: create the topic if it does not exist. With false, the route waits for it, but a message is bad if a template has chosen the topic and other topics exist."`
 	Partitions      *int32                 `yaml:"partitions" min:"1" doc:"Outputs: number of partitions if the topic is created. The default is 6, or that of the source in a faithful copy."`
-	LikeSource      *bool                  `yaml:"like_source" doc:"Outputs, with faithful_copy: a new topic compacts and deletes like its source, a topic gets the partitions that its source gains, and a mirror in the opposite direction is refused. Without it, a new topic only gets the settings that keep or accept more. The default is true with groups, with an input of several topics, and in a restore."`
+	LikeSource      *bool                  `yaml:"like_source" doc:"Outputs, with faithful_copy: a new topic compacts and deletes like its source, a topic gets the partitions that its source gains, and a mirror in the opposite direction is refused. Without it, a new topic only gets the settings that keep or accept more. The default is true with groups or follow_settings, with an input of several topics, and in a restore."`
+	FollowSettings  bool                   `yaml:"follow_settings" default:"false" doc:"Outputs, with faithful_copy from Kafka: change the settings of a topic when they differ from those of its source, within 30 seconds. A shorter retention in the source then deletes records in the target too. With like_source: false, a topic only follows changes that keep or accept more. The user needs AlterConfigs."`
 	Transactions    bool                   `yaml:"transactions" default:"false" doc:"Outputs: write records and position in one transaction, exactly once. Consumers need isolation.level: read_committed. The user needs access to positions_topic, and to transactional ids that begin with transactional_id_prefix. Kafka 4.3 and 4.4.0 can lose the end of a transaction when a broker restarts (KAFKA-20734), so use 4.2 or a version with the fix."`
 	Groups          []string               `yaml:"groups" scalar:"true" doc:"Outputs: the consumer groups of the input that follow into this cluster, by name or with *. It needs faithful_copy and transactions, and adds a header to each record. mqbctl groups shows the groups, and hands one over."`
 	DelayedAck      bool                   `yaml:"delayed_ack" default:"false" doc:"Outputs: accepted for compatibility, without effect. The position always waits for the brokers to confirm the records."`

@@ -72,7 +72,7 @@ func (s *sink) initMirror() (err error) {
 		hasMany = !s.mirror.input.topics.isSingle()
 	}
 
-	isWanted := hasMany || s.mirror.isRestore || len(s.config.Groups) > 0
+	isWanted := hasMany || s.mirror.isRestore || len(s.config.Groups) > 0 || s.config.FollowSettings
 	if s.config.LikeSource != nil {
 		isWanted = *s.config.LikeSource
 	}
@@ -206,10 +206,14 @@ func (s *sink) findShape(ctx context.Context, sourceTopic, target string, log *s
 	case ctx.Err() != nil, s.mirror.isExact && !isDenied(err):
 		return shape, err
 	default:
-		s.warnOnce(log, target, "kafka: can't read the settings of the source, so its copy may keep less (allow DescribeConfigs)", "error", err)
+		s.warnOfUnreadSource(log, target, err)
 	}
 
 	return shape, nil
+}
+
+func (s *sink) warnOfUnreadSource(log *slog.Logger, target string, cause error) {
+	s.warnOnce(log, target, "kafka: can't read the settings of the source, so its copy may keep less (allow DescribeConfigs)", "error", cause)
 }
 
 // needsShape reports whether a failure of findShape must stop the writer. The last records of a deleted topic need
@@ -229,22 +233,8 @@ func (s *sink) warnOnce(log *slog.Logger, topic, text string, args ...any) {
 	}
 }
 
-// newTopicSettings returns the settings with which a topic is created.
-func (s *sink) newTopicSettings(ctx context.Context, admin *kadm.Client, name string, shape topicShape, log *slog.Logger) (map[string]*string, error) {
-	if shape.partitions == 0 {
-		return nil, nil
-	}
-
-	answers, err := admin.ValidateCreateTopics(ctx, 1, -1, nil, name)
-	if err != nil {
-		return nil, err
-	}
-
-	defaults := kafkatopic.Settings{}
-	for setting, value := range answers[name].Configs {
-		defaults[setting] = value.MaybeValue()
-	}
-
+// newTopicSettings returns the settings that a new topic should have in place of the defaults.
+func (s *sink) newTopicSettings(name string, shape topicShape, defaults kafkatopic.Settings, log *slog.Logger) kafkatopic.Settings {
 	config := shape.config
 	if config == nil && s.mirror.isExact {
 		config = kafkatopic.Settings{kafkatopic.RetentionTime: kafkatopic.Forever, kafkatopic.RetentionBytes: kafkatopic.Forever}
@@ -252,12 +242,12 @@ func (s *sink) newTopicSettings(ctx context.Context, admin *kadm.Client, name st
 
 	settings := config.ForCopy(defaults, s.mirror.isExact)
 	if s.hasExpired(shape.oldest, config.Retains(kafkatopic.RetentionTime)) {
-		settings[kafkatopic.RetentionTime] = new(kafkatopic.Forever)
+		settings[kafkatopic.RetentionTime] = kafkatopic.Forever
 		s.warnOnce(log, name, "kafka: the backup is older than the retention of its topic, so the new topic keeps records forever (set retention.ms when they may go)",
 			"retention.ms", config[kafkatopic.RetentionTime])
 	}
 
-	return settings, nil
+	return settings
 }
 
 // hasExpired reports whether a topic would delete a record of this time.
@@ -270,17 +260,6 @@ func (s *sink) hasExpired(at time.Time, retention int64) bool {
 func (w *writer) warnOfExpiry(first *kgo.Record, topic topicSettings) {
 	if w.sink.mirror.isRestore && topic.retention > 0 && w.sink.hasExpired(first.Timestamp, topic.retention) {
 		w.sink.warnOnce(w.log, first.Topic, "kafka: restored records are older than the retention of their topic, so Kafka will soon delete them (raise retention.ms, and restore again)")
-	}
-}
-
-// compareSettings names the settings by which a topic would lose records. It changes none.
-func (s *sink) compareSettings(name string, shape topicShape, target kafkatopic.Settings, log *slog.Logger) {
-	if shape.config == nil || target == nil {
-		return
-	}
-
-	if losses := append(shape.config.LossesIn(target), shape.config.RefusalsIn(target)...); len(losses) > 0 {
-		s.warnOnce(log, name, "kafka: the topic may lose records that its source has (change these settings with kafka-configs.sh)", "settings", strings.Join(losses, "; "))
 	}
 }
 

@@ -62,6 +62,7 @@ func describeCopy(t *testing.T, b *harness.KafkaBroker, topic string) (partition
 	info, err := s.describeNamed(t.Context(), topic)
 	if err == nil {
 		config, err = s.readConfig(t.Context(), topic)
+		delete(config, kafkatopic.MaxTimeAhead) // no copy has a limit
 	}
 
 	return len(info.leaders), config, err

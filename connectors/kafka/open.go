@@ -93,6 +93,7 @@ func (r *reader) findStart(ctx context.Context) error {
 	r.topic, r.next, r.epoch = topic.id, from.offset, from.epoch
 	r.place = &positions{topic: topic.id, epoch: from.epoch}
 	r.placement, r.losses = fmt.Sprintf("%d/%d", r.partition, len(topic.leaders)), faithful.NewLosses(r.claim)
+	r.marksCompressed = len(kafkaOutputs(r.claim.Spec)) > 0
 	r.end.Store(log.end)
 	r.read.Store(from.offset)
 	r.fetch = fetchState{leader: topic.leaders[r.partition], offset: from.offset, readable: log.end, maxBytes: firstFetchBytes, cost: fetchCost}
@@ -124,7 +125,7 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 		if !r.claim.Late && !r.claim.Rewound {
 			start.offset = log.end
 			if first == "" && log.end > log.start {
-				r.claim.Log.Warn("kafka: the input has no group_id, so it skips the records that the topic has already (mqbctl checkpoint reset reads them)", logging.Surprise)
+				r.claim.Log.Warn("kafka: the input has no group_id, so it skips the records that the topic has already (mqbctl checkpoint reset reads them)", "topic", r.name, logging.Surprise)
 			}
 		}
 	}
@@ -151,6 +152,7 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 
 		if ok {
 			start.offset, start.epoch = offset, committed.epoch
+			r.warnOfGroupStart(offset, log)
 		}
 	}
 

@@ -20,6 +20,8 @@ type producer struct {
 	health health
 	// growths is that of the sink's topics when the client last knew all their partitions.
 	growths int64
+	// oversized is how many topics had oversized records when the client was made.
+	oversized int64
 
 	mu sync.Mutex
 	// limits has the lowest batchLimit that the client has got for each topic. It keeps the first one of a partition.
@@ -46,6 +48,10 @@ func (p *producer) checkLimit(ctx context.Context, s *sink, topic string) error 
 		return nil // the user or the broker has decided
 	}
 
+	if s.config.FollowSettings {
+		s.watcher.compareSettings(ctx) // the source may just have raised its limit
+	}
+
 	if err := s.rereadLimit(ctx, topic); err != nil && !isDenied(err) {
 		return err
 	}
@@ -57,7 +63,7 @@ func (p *producer) checkLimit(ctx context.Context, s *sink, topic string) error 
 	return s.wrapTopicError(topic, "produce", errLimitRaised)
 }
 
-var errLimitRaised = errors.New("max.message.bytes has been raised, so a new producer sends the records again")
+var errLimitRaised = errors.New("the topic takes larger records than the producer knew, so a new producer sends the records again")
 
 // learnPartitions waits until the client knows the partitions that a later run has found. By itself it looks only every
 // five minutes, and would put the records of a faithful copy into other partitions until then.
@@ -82,7 +88,7 @@ func (p *producer) learnPartitions(ctx context.Context, s *sink) error {
 }
 
 func (s *sink) newProducer(options ...kgo.Opt) (p *producer, err error) {
-	p = &producer{limits: map[string]int32{}}
+	p = &producer{limits: map[string]int32{}, oversized: s.compressor.topics.Load()}
 	own := []kgo.Opt{kgo.WithHooks(&p.health), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return p.noteLimit(topic, s.batchLimit(topic)) })}
 	p.client, err = dial.Client(s.settings.dial, slices.Concat(s.producerOptions(), options, own)...)
 	return p, err
@@ -110,10 +116,14 @@ func (p *producerPool) take() (*producer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if last := len(p.idle) - 1; last >= 0 {
+	for last := len(p.idle) - 1; last >= 0; last-- {
 		taken := p.idle[last]
 		p.idle = slices.Delete(p.idle, last, last+1)
-		return taken, nil
+		if taken.oversized == p.sink.compressor.topics.Load() {
+			return taken, nil
+		}
+
+		taken.client.Close() // it would refuse an oversized record before compressing it
 	}
 
 	if !p.sink.settings.isIdempotent() {

@@ -13,10 +13,25 @@ import (
 
 // readConfig returns all settings of a topic. All callers share one request.
 func (e *endpoint) readConfig(ctx context.Context, topic string) (kafkatopic.Settings, error) {
-	all, err := e.configs.Do(ctx, struct{}{}, []string{topic}, e.askConfigs)
-	found, ok := all[topic]
-	if err = cmp.Or(err, kerr.ErrorForCode(found.ErrorCode)); err != nil || !ok {
-		return nil, e.wrapTopicError(topic, "read the configuration", cmp.Or(err, errNotAnswered))
+	all, err := e.readConfigs(ctx, []string{topic})
+	config, topicErr := all.of(topic)
+	if err = cmp.Or(err, topicErr); err != nil {
+		return nil, e.wrapTopicError(topic, "read the configuration", err)
+	}
+
+	return config, nil
+}
+
+func (e *endpoint) readConfigs(ctx context.Context, topics []string) (configResults, error) {
+	return e.configs.Do(ctx, struct{}{}, topics, e.askConfigs)
+}
+
+type configResults map[string]kmsg.DescribeConfigsResponseResource
+
+func (r configResults) of(topic string) (kafkatopic.Settings, error) {
+	found, ok := r[topic]
+	if err := kerr.ErrorForCode(found.ErrorCode); err != nil || !ok {
+		return nil, cmp.Or(err, errNotAnswered)
 	}
 
 	config := make(kafkatopic.Settings, len(found.Configs))
@@ -28,8 +43,6 @@ func (e *endpoint) readConfig(ctx context.Context, topic string) (kafkatopic.Set
 
 	return config, nil
 }
-
-type configResults map[string]kmsg.DescribeConfigsResponseResource
 
 // askConfigs doesn't use kadm, where one forbidden topic fails all others.
 func (e *endpoint) askConfigs(ctx context.Context, lists [][]string) (configResults, error) {

@@ -76,6 +76,8 @@ type reader struct {
 	placement string // the value of propertyPartition
 	settings  string // the value of propertySettings
 	losses    *faithful.Losses
+	// marksCompressed means that an output needs metaCompressed.
+	marksCompressed bool
 	// ownBytes is about what appendMetadata and appendProperties add to a message.
 	ownBytes int64
 

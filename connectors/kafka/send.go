@@ -114,5 +114,8 @@ func (w *writer) dropStaleClient(cause error) {
 		w.abandonClient()
 		w.sink.producers.dropIdle()
 		w.forgetTopics()
+		if w.topics == nil && w.copied != nil {
+			w.newTopics = []string{w.sink.config.Topic} // a new topic may have other partitions, and lacks the earlier records
+		}
 	}
 }

@@ -268,10 +268,13 @@ func (s *sender) learnLimit(group []*kgo.Record) {
 	}
 }
 
-func (s *sender) limitGroups(bytes int64) {
+func (s *sender) limitGroups(bytes int64) { lowerTo(&s.sendLimit, bytes) }
+
+// lowerTo lowers a limit for which 0 means none.
+func lowerTo(limit *atomic.Int64, bytes int64) {
 	for {
-		limit := s.sendLimit.Load()
-		if limit > 0 && limit <= bytes || s.sendLimit.CompareAndSwap(limit, bytes) {
+		before := limit.Load()
+		if before > 0 && before <= bytes || limit.CompareAndSwap(before, bytes) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/internal/combine"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -51,6 +52,9 @@ type sink struct {
 	now        func() time.Time
 
 	mirror      mirror
+	watcher     watcher
+	limits      kafkatopic.Limits
+	compressor  sparingCompressor
 	loopChecks  combine.Group[struct{}, topicPair, map[string]bool]
 	markedPairs sync.Map
 }
@@ -58,6 +62,7 @@ type sink struct {
 func newSink(config *Config, spec *route.Spec) (*sink, error) {
 	s := &sink{isFaithful: spec.FaithfulCopy, limit: destination.NewLimit(config.MaxDestinations), now: time.Now}
 	s.producers.sink, s.producers.turns = s, wait.NewQueue(maxWrites, slowWrite)
+	s.watcher.sink, s.watcher.life, s.watcher.interval = s, wait.NewLifetime(), watchInterval
 	s.templates, _ = config.compileTemplates() // init reports the errors
 	if err := s.init(config, spec, route.Output); err != nil {
 		return s, err
@@ -88,13 +93,14 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 // openWriter creates the topic if it does not exist, and makes the writer.
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	w := newWriter(s, claim)
-	if err := w.open(ctx); err != nil {
+	if err := w.open(ctx, w.life); err != nil {
 		return nil, err
 	}
 
 	// Settings that the library refuses must stop the start, not the first write.
 	lent, err := s.producers.take()
 	if err != nil {
+		w.life.End()
 		return nil, s.wrapError("produce", connectors.Permanent(err, ""))
 	}
 
@@ -104,6 +110,7 @@ func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connecto
 
 // Close implements connectors.Sink.
 func (s *sink) Close() error {
+	s.watcher.close()
 	s.producers.close()
 	if s.mirror.input != nil {
 		_ = s.mirror.input.Close()
@@ -114,7 +121,12 @@ func (s *sink) Close() error {
 
 // producerOptions returns the options for the client of a writer.
 func (s *sink) producerOptions() []kgo.Opt {
-	return append(s.settings.producerOptions(), kgo.RecordPartitioner(s.partitioner()))
+	options := append(s.settings.producerOptions(), kgo.RecordPartitioner(s.partitioner()))
+	if s.compressesOversized() {
+		options = append(options, kgo.WithCompressor(&s.compressor))
+	}
+
+	return options
 }
 
 // partitioner hashes keys like librdkafka, so a key stays in the same partition after a move from

@@ -81,12 +81,12 @@ func TestACopyKeepsAllThatItsSourceKeeps(t *testing.T) {
 		for _, defaults := range configs {
 			for _, isExact := range []bool{true, false} {
 				created := maps.Clone(defaults)
-				for name, value := range source.ForCopy(defaults, isExact) {
-					created[name] = *value
-				}
+				maps.Copy(created, source.ForCopy(defaults, isExact))
+				exact := maps.Clone(source)
+				exact[kafkatopic.MaxTimeAhead] = kafkatopic.Unlimited
 
 				switch {
-				case isExact && !maps.Equal(created, source):
+				case isExact && !maps.Equal(created, exact):
 					t.Fatalf("the exact copy of %v has %v", source, created)
 				case !defaults.Compacts() && source.LossesIn(created) != nil, source.RefusalsIn(created) != nil:
 					t.Fatalf("the copy of %v has %v: %v", source, created, source.LossesIn(created))
@@ -128,6 +128,9 @@ func TestOnlyATopicWithOneSourceIsMadeLikeIt(t *testing.T) {
 		{"true", "'a,b'", `"${metadata:region}", like_source: true`, refused},
 		{"true", "'a,b'", "all, like_source: true", refused},
 		{"false", "'a,b'", paired, careful},
+		{"true", "a", paired + ", follow_settings: true", exact},
+		{"true", "'a,b'", "all, follow_settings: true", "follow_settings: needs"},
+		{"false", "a", "b, follow_settings: true", "follow_settings: needs"},
 		{"false", "'a,b'", paired + ", like_source: true", refused},
 	} {
 		text := fmt.Sprintf("faithful_copy: %s\ninput: {kafka: {url: 'old:9092', topic: %s}}\noutput: {kafka: {url: 'new:9092', topic: %s}}", c.isFaithful, c.input, c.output)

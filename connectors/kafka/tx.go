@@ -124,7 +124,7 @@ func (m *member) Open(ctx context.Context, claim connectors.Claim) (connectors.W
 	}
 
 	w := &txWriter{member: m, writer: newWriterOf(m.session.sender, claim), store: store, key: claim.Key, version: claim.Record.Version}
-	if err := w.writer.open(ctx); err != nil {
+	if err := w.writer.open(ctx, m.life); err != nil {
 		return nil, err
 	}
 
@@ -258,6 +258,7 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 	case err == nil:
 		w.version = swap.Record.Version
 		w.writer.origin.confirm()
+		w.writer.copied.advance(t.batch, t.batch.Len())
 	case errors.As(err, &refused), errors.Is(err, connectors.ErrGateClosed):
 	case w.member.life.Err() != nil:
 		w.ended = err

@@ -30,6 +30,10 @@ type writer struct {
 	losses    *faithful.Losses
 	// origin is nil unless groups follow the records of this run.
 	origin *origin
+	// copied is nil unless the run is a faithful copy of a Kafka partition.
+	copied *copiedPartition
+	// run ends with the run. With transactions, the life of the sender is longer.
+	run context.Context
 
 	splitter batches.Splitter
 
@@ -52,6 +56,7 @@ func newWriterOf(through *sender, claim connectors.Claim) *writer {
 		metadata: through.sink.headers.NewMetadata(claim.Identity()),
 		losses:   faithful.NewLosses(claim, keptProperties...),
 		names:    map[string]string{},
+		copied:   newCopiedPartition(through.sink, claim),
 	}
 	w.forgetTopics()
 	return w
@@ -77,7 +82,12 @@ func (w *writer) Write(ctx context.Context, b *message.Batch, i, j int) error {
 			return err
 		}
 
-		return w.deliver(ctx, i, allRecords)
+		err := w.deliver(ctx, i, allRecords)
+		if err == nil {
+			w.copied.advance(b, j)
+		}
+
+		return err
 	})
 }
 

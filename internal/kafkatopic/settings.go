@@ -29,6 +29,10 @@ const (
 // Forever turns a retention off, and Unlimited is the largest number of the other settings.
 const Forever, Unlimited = "-1", "9223372036854775807"
 
+// longestTime is 292 years in milliseconds, and counts as forever. Redpanda accepts no more, and Kafka's cleaner adds
+// delete.retention.ms to the current time, which must not overflow.
+const longestTime = math.MaxInt64 / 1_000_000
+
 // AsProduced is the compression.type with which a topic stores batches as it gets them.
 const AsProduced = "producer"
 
@@ -46,7 +50,7 @@ var Usual = Settings{
 // Amount returns a number of which more keeps or accepts more.
 func (c Settings) Amount(name string) int64 {
 	n, err := strconv.ParseInt(cmp.Or(c[name], Usual[name]), 10, 64)
-	if err != nil || n < 0 {
+	if err != nil || n < 0 || n >= longestTime && strings.HasSuffix(name, ".ms") {
 		return math.MaxInt64
 	}
 
@@ -88,34 +92,16 @@ func Decode(text []byte) Settings {
 	return config
 }
 
-// ForCopy returns the settings of a new topic that differ from the defaults of its cluster. Managed services
-// refuse many settings, but seldom need them. Unless isExact, the copy never keeps less than it would by default.
-func (c Settings) ForCopy(defaults Settings, isExact bool) map[string]*string {
-	// The copy must keep the times of the records, however old they are.
-	wanted := Settings{TimestampType: "CreateTime", MaxTimeBehind: Unlimited}
-	for name := range Usual {
-		value, ok := c[name]
-		if isRetention := name == RetentionTime || name == RetentionBytes; isRetention && !isExact && c.Retains(name) == math.MaxInt64 {
-			value = Forever
-		}
-
-		if ok && (isExact && name != MaxTimeAhead || (Settings{name: value}).Amount(name) > defaults.Amount(name)) {
-			wanted[name] = value
-		}
+// Compresses reports whether the topic stores batches compressed, given whether their producer compresses them.
+func (c Settings) Compresses(isProducedCompressed bool) bool {
+	switch cmp.Or(c[Compression], AsProduced) {
+	case AsProduced:
+		return isProducedCompressed
+	case "uncompressed", "none":
+		return false
 	}
 
-	if len(defaults) == 0 { // old brokers don't tell them
-		defaults = Usual
-	}
-
-	changed := map[string]*string{}
-	for name, value := range wanted {
-		if before, isKnown := defaults[name]; isKnown && before != value {
-			changed[name] = &value
-		}
-	}
-
-	return changed
+	return true
 }
 
 // LossesIn names the settings by which a target deletes records that this topic keeps.
@@ -144,6 +130,11 @@ func (c Settings) LossesIn(target Settings) (settings []string) {
 func (c Settings) RefusalsIn(target Settings) (settings []string) {
 	if target.Amount(MaxMessageBytes) < c.Amount(MaxMessageBytes) {
 		settings = append(settings, c.describe(MaxMessageBytes, target))
+	}
+
+	// Brokers before Kafka 3.6 don't have this setting.
+	if c[MaxTimeAhead] != "" && target[MaxTimeAhead] != "" && target.Amount(MaxTimeAhead) < c.Amount(MaxTimeAhead) {
+		settings = append(settings, c.describe(MaxTimeAhead, target))
 	}
 
 	return settings

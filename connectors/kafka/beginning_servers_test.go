@@ -1,0 +1,114 @@
+//go:build servers
+
+package kafka
+
+import (
+	"testing"
+	"time"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
+)
+
+func TestACopyThatLacksItsBeginningSaysSo(t *testing.T) {
+	t.Parallel()
+	const rehearsed, damaged = "such as a rehearsal (mqbctl checkpoint reset", "deleted or emptied, or the output has changed"
+	startAfresh := func(m *steppedCopy) { m.to, m.position = m.to+".real", message.Position{} }
+	recreate := func(m *steppedCopy) {
+		m.broker.DeleteTopic(m, m.to)
+		m.broker.CreateTopic(m, m.to, 1)
+	}
+	filter := func(m *steppedCopy) { // as one of several outputs, it may get only some records
+		m.output = []option{func(_ *Config, spec *route.Spec) { spec.Output.Config = nil }}
+	}
+
+	// Each change comes after five records were copied. A running route notices those that are live.
+	for name, c := range map[string]struct {
+		change func(*steppedCopy)
+		isLive bool
+		want   []string
+	}{
+		"nothing":         {func(*steppedCopy) {}, true, nil},
+		"a lost position": {func(m *steppedCopy) { m.position = message.Position{} }, false, nil},
+		"a rehearsal":     {startAfresh, false, []string{rehearsed}},
+		"a filtered one":  {func(m *steppedCopy) { startAfresh(m); filter(m) }, false, []string{rehearsed}},
+		"a reset":         {func(m *steppedCopy) { startAfresh(m); m.claim = func(c *connectors.Claim) { c.Rewound = true } }, false, nil},
+		"a start time": {func(m *steppedCopy) {
+			startAfresh(m)
+			m.claim = func(c *connectors.Claim) { c.Times.Since = time.Now() }
+		}, false, nil},
+		"a set position": {func(m *steppedCopy) {
+			startAfresh(m)
+			m.position, _ = m.reader.source.Seek(m.Context(), m.reader.claim.Partition, "3")
+		}, false, nil},
+		"a new output":      {func(m *steppedCopy) { m.to += ".new" }, false, []string{damaged}},
+		"a wider output":    {func(m *steppedCopy) { m.to = m.broker.Topic(m, 2) }, false, []string{damaged}},
+		"a used output":     {func(m *steppedCopy) { m.to = m.broker.Topic(m, 1); m.broker.ProduceN(m, m.to, 0, 100, 2) }, false, []string{damaged}},
+		"a deleted copy":    {func(m *steppedCopy) { m.broker.DeleteTopic(m, m.to) }, true, []string{damaged}},
+		"a recreated copy":  {recreate, true, []string{damaged}},
+		"an emptied copy":   {func(m *steppedCopy) { m.broker.DeleteRecords(m, m.to, 0, 5) }, true, []string{damaged}},
+		"a shortened copy":  {func(m *steppedCopy) { m.broker.DeleteRecords(m, m.to, 0, 2) }, true, []string{damaged}},
+		"a filter's result": {func(m *steppedCopy) { filter(m); m.to = m.broker.Topic(m, 1) }, false, nil},
+		"equal deletions": {func(m *steppedCopy) {
+			m.broker.DeleteRecords(m, m.from, 0, 3)
+			m.broker.DeleteRecords(m, m.to, 0, 2)
+		}, true, nil},
+		"a limit in bytes": {func(m *steppedCopy) {
+			m.alter(m.from, kafkatopic.RetentionBytes, "5000000")
+			m.alter(m.to, kafkatopic.RetentionBytes, "5000000")
+			m.broker.DeleteRecords(m, m.to, 0, 2)
+		}, true, []string{"retention.bytes"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := newSteppedCopy(t)
+			m.input = []option{func(c *Config, _ *route.Spec) { c.GroupID = m.from }}
+			m.broker.ProduceN(t, m.from, 0, 0, 5)
+			m.start()
+			m.copy(5)
+			m.wantWarnings()
+
+			if c.change(m); c.isLive {
+				m.sink.watcher.round()
+				m.sink.watcher.round()
+				m.wantWarnings(c.want...)
+			}
+
+			m.start()
+			m.wantWarnings(c.want...)
+		})
+	}
+}
+
+func TestAStartThatWasChosenStaysSilent(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t)
+	m.input = []option{func(c *Config, _ *route.Spec) { c.ConsumerOptions = [][2]string{{"auto.offset.reset", "latest"}} }}
+	m.claim = func(c *connectors.Claim) { c.Late = false }
+	m.broker.ProduceN(t, m.from, 0, 0, 5)
+	m.start()
+	m.broker.ProduceN(t, m.from, 0, 5, 2)
+	m.copy(2)
+	m.start()
+	m.wantWarnings()
+
+	m.input, m.to, m.position = nil, m.to+".new", message.Position{}
+	m.start()
+	m.wantWarnings("has no group_id")
+}
+
+func TestABackupWarnsOfTheOffsetsOfItsGroup(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t)
+	m.input = []option{func(c *Config, _ *route.Spec) { c.GroupID = m.from }}
+	m.broker.ProduceN(t, m.from, 0, 0, 5)
+	m.start()
+	m.copy(5)
+
+	claim := m.reader.claim
+	claim.Spec = &route.Spec{FaithfulCopy: true, Output: route.Endpoint{Config: storedInput{}}}
+	openClaim(t, m.reader.source, claim)
+	m.wantWarnings("a new group_id")
+}

@@ -1,0 +1,98 @@
+package kafka
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/message"
+)
+
+// metaCompressed marks a record of a faithful copy that its source stores compressed. It is no property, since
+// no output loses anything without it.
+const metaCompressed = metaSource + "kafka_compressed"
+
+// noteCompression looks for the signs that a record needs more room in its copy than in its source.
+func (w *writer) noteCompression(r *kgo.Record, topic *topicSettings, b *message.Batch, m int) {
+	s := w.sink
+	if !topic.hasCompressedSource {
+		if _, isCompressed := b.Meta(m, metaCompressed); isCompressed {
+			s.warnOfInflation(r.Topic, s.topics.update(r.Topic, func(t *topicSettings) { t.hasCompressedSource = true }), w.log)
+		}
+	}
+
+	if !s.compressesOversized() || !topic.hasOversized && wireSize(r) <= topic.sendLimit() {
+		return
+	}
+
+	w.limitGroups(topic.sendLimit())
+	lowerTo(&s.compressor.limit, topic.sendLimit())
+	if !topic.hasOversized {
+		s.topics.update(r.Topic, func(t *topicSettings) { t.hasOversized = true })
+		s.compressor.topics.Add(1)
+		w.log.Warn("kafka: a record reaches max.message.bytes of its topic, so such records are sent compressed (set compression.type in producer_options to compress all)", "topic", r.Topic)
+	}
+}
+
+// warnOfInflation warns if a limit in bytes makes a topic keep fewer records than its source, which compresses them.
+func (s *sink) warnOfInflation(name string, topic topicSettings, log *slog.Logger) {
+	text, limit := "", topic.config.Retains(kafkatopic.RetentionBytes)
+	if topic.hasCompressedSource && limit < math.MaxInt64 && !topic.config.Compresses(s.settings.isCompressed()) {
+		advice := "set compression.type in producer_options, for example to zstd"
+		if !topic.config.Compresses(true) {
+			advice = "set compression.type of the topic, for example to zstd"
+		}
+
+		text = fmt.Sprintf("kafka: topic %s may lose records that its source has: it stores compressed batches uncompressed, so it reaches retention.bytes %d sooner (%s)", name, limit, advice)
+	}
+
+	s.watcher.warnOfChange(log, copiedTopic{target: name}, "compression", text)
+}
+
+// compressesOversized reports whether the output compresses the records that don't fit otherwise. Their source may
+// have accepted them compressed. The options of the user come first.
+func (s *sink) compressesOversized() bool {
+	return s.isFaithful && s.settings.codec == "" && s.settings.batchBytes == 0
+}
+
+// sparingCompressor only compresses the batches that would be too large. Safe for concurrent use.
+type sparingCompressor struct {
+	// limit is the lowest one of the topics that have had oversized records, or 0. A compressor isn't told the topic.
+	limit atomic.Int64
+	// topics counts these topics.
+	topics atomic.Int64
+}
+
+// The client's own zstd looks back only 64 KiB, while other producers find repeats that are far apart.
+var (
+	gzipCompressor, _ = kgo.DefaultCompressor(kgo.GzipCompression().WithLevel(gzip.BestCompression))
+	zstdEncoder       = sync.OnceValues(func() (*zstd.Encoder, error) { return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1)) })
+)
+
+// Compress implements kgo.Compressor. The client sends a batch as it is if the result is nil.
+func (c *sparingCompressor) Compress(dst *bytes.Buffer, batch []byte, flags ...kgo.CompressFlag) (packed []byte, codec kgo.CompressionCodecType) {
+	room := int(c.limit.Load()) - batchHeaderBytes
+	if room < 0 || len(batch) <= room {
+		return nil, kgo.CodecNone
+	}
+
+	// All brokers and consumers know gzip.
+	if packed, codec = gzipCompressor.Compress(dst, batch); len(packed) <= room || slices.Contains(flags, kgo.CompressDisableZstd) {
+		return packed, codec
+	}
+
+	if encoder, err := zstdEncoder(); err == nil {
+		return encoder.EncodeAll(batch, packed[:0]), kgo.CodecZstd
+	}
+
+	return packed, codec
+}
