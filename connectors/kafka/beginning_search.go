@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -75,13 +74,12 @@ const maxScanFetches, maxScanFetchBytes = 16, 256 << 10
 func (l *committedLog) scan(ctx context.Context, from int64, isEnough func(*kgo.Record) bool) (isComplete bool, err error) {
 	from = max(from, l.start)
 	for n := 0; from < l.end && n < maxScanFetches; n++ {
-		records, next, err := l.fetchRecords(ctx, from, min(int32(probeBytes)<<n, maxScanFetchBytes))
-		if err != nil || next <= from {
+		isDone := false
+		next, err := l.fetch(ctx, from, min(int32(probeBytes)<<n, maxScanFetchBytes), func(record *kgo.Record) {
+			isDone = isDone || from <= record.Offset && record.Offset < l.end && isEnough(record)
+		})
+		if err != nil || isDone || next <= from {
 			return false, err
-		}
-
-		if slices.ContainsFunc(records, func(r *kgo.Record) bool { return from <= r.Offset && r.Offset < l.end && isEnough(r) }) {
-			return false, nil
 		}
 
 		from = next
