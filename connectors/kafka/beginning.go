@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -39,6 +41,7 @@ type copiedPartition struct {
 	isAtGroup bool
 	// hasStarted means that a check of this run has succeeded.
 	hasStarted atomic.Bool
+	resuming   sync.Once
 }
 
 // targetState is what a check has seen of a partition of the target. Its id is zero if the topic doesn't exist.
@@ -85,6 +88,7 @@ func (c *copiedPartition) checkBeginning(ctx context.Context, isNewTopic bool) {
 	}
 
 	if logs, err := c.sink.watcher.findTargets(ctx, []*copiedPartition{c}); err == nil && logs[c] != nil {
+		c.resuming.Do(func() { c.checkTombstones(ctx, logs[c]) })
 		c.check(ctx, logs[c], isNewTopic)
 	}
 }
@@ -189,7 +193,7 @@ func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, is
 	}
 
 	// If the target is shorter than its source, a new output may never have got the last records.
-	mayLackFirst := isFirstStart || isNewTopic || target.size() == 0 || target.start > 0 && input.settings.first != "latest"
+	mayLackFirst := isFirstStart || isNewTopic || target.size() == 0 || target.start > 0 && !c.startsLate()
 	if next == 0 || !mayLackFirst && (!isStart || target.end >= next) {
 		return "", nil
 	}
@@ -232,6 +236,11 @@ func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, is
 	return reason, nil
 }
 
+// startsLate reports whether the route is meant to leave out the records that its source had at first.
+func (c *copiedPartition) startsLate() bool {
+	return c.sink.mirror.input.settings.first == "latest" || c.claim.Start == seekfrom.AfterCopies
+}
+
 // findGroupStart notes the offset at which a group makes a new route start. A start that the user has chosen doesn't
 // count, and the reader warns of a start without a group.
 func (c *copiedPartition) findGroupStart(ctx context.Context) error {
@@ -240,7 +249,7 @@ func (c *copiedPartition) findGroupStart(ctx context.Context) error {
 	}
 
 	input := c.sink.mirror.input
-	if input.config.GroupID == "" || input.settings.first == "latest" {
+	if input.config.GroupID == "" || c.startsLate() {
 		return nil
 	}
 
@@ -257,12 +266,9 @@ func (c *copiedPartition) findGroupStart(ctx context.Context) error {
 	return err
 }
 
-// findExpected returns the part of the source before next whose copies the target should have.
-func (c *copiedPartition) findExpected(ctx context.Context, next int64, target kafkatopic.Settings) (*committedLog, error) {
+func (c *copiedPartition) findSource(ctx context.Context) (log *committedLog, err error) {
 	input := c.sink.mirror.input
-	log := &committedLog{topic: c.source.topic, partition: c.source.number}
-
-	var err error
+	log = &committedLog{topic: c.source.topic, partition: c.source.number}
 	if log.client, err = input.sharedClient(); err != nil {
 		return nil, err
 	}
@@ -271,7 +277,14 @@ func (c *copiedPartition) findExpected(ctx context.Context, next int64, target k
 		return nil, err
 	}
 
-	if log.offsetRange, err = input.logBounds(ctx, log.ledPartition()); err != nil {
+	log.offsetRange, err = input.logBounds(ctx, log.ledPartition())
+	return log, err
+}
+
+// findExpected returns the part of the source before next whose copies the target should have.
+func (c *copiedPartition) findExpected(ctx context.Context, next int64, target kafkatopic.Settings) (*committedLog, error) {
+	log, err := c.findSource(ctx)
+	if err != nil {
 		return nil, err
 	}
 
@@ -284,7 +297,7 @@ func (c *copiedPartition) findExpected(ctx context.Context, next int64, target k
 	}
 
 	if !since.IsZero() {
-		log.start, err = input.offsetAt(ctx, log.ledPartition(), log.offsetRange, since)
+		log.start, err = c.sink.mirror.input.offsetAt(ctx, log.ledPartition(), log.offsetRange, since)
 	}
 
 	log.end = min(log.end, next)
@@ -308,7 +321,11 @@ func (c *copiedPartition) isComparable(source, target *committedLog, config kafk
 
 // warnOfGroupStart is for the faithful copies whose output can't look for the skipped records, such as a backup.
 func (r *reader) warnOfGroupStart(offset int64, log offsetRange) {
-	isChecked := slices.ContainsFunc(kafkaOutputs(r.claim.Spec), (*Config).dependsOnlyOnTopic)
+	isChecked := slices.ContainsFunc(r.claim.Spec.Outputs(), func(leg route.OutputLeg) bool {
+		output, isKafka := leg.Endpoint.Config.(*Config)
+		return isKafka && output.dependsOnlyOnTopic()
+	})
+
 	if r.claim.Spec.FaithfulCopy && offset > log.start && r.source.settings.first != "latest" && !isChecked {
 		r.claim.Log.Warn(fmt.Sprintf("kafka: the copy skips the first records of topic %s: %s (unless the output has them, start again with an empty output and a new group_id)",
 			r.name, groupReason(r.source.config.GroupID)), "topic", r.name, logging.Surprise)

@@ -25,16 +25,13 @@ func (s copySearch) lacksEnds(ctx context.Context, first *kgo.Record, needsFirst
 		}
 	}
 
-	var last *kgo.Record
-	if needsLast {
-		const markers = 8 // the last offsets may not be records
-		if _, err := s.source.scan(ctx, s.source.end-markers, func(record *kgo.Record) bool { last = record; return false }); err != nil {
-			return false, err
-		}
+	if !needsLast {
+		return false, nil
 	}
 
+	last, err := s.source.lastRecord(ctx)
 	if last == nil {
-		return false, nil
+		return false, err
 	}
 
 	isFound, isComplete, err := s.findCopy(ctx, last)
@@ -65,6 +62,13 @@ func (l *committedLog) size() int64 { return l.end - l.start }
 
 func (l *committedLog) ledPartition() ledPartition {
 	return l.info.withEpoch(topicPartition{l.topic, l.partition})
+}
+
+// lastRecord returns nil if the last offsets only have markers and aborted records.
+func (l *committedLog) lastRecord(ctx context.Context) (last *kgo.Record, err error) {
+	const offsets = 8
+	_, err = l.scan(ctx, l.end-offsets, func(record *kgo.Record) bool { last = record; return false })
+	return last, err
 }
 
 // A scan reads about 3 MiB at most, since it delays the start of a run.

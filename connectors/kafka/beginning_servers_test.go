@@ -3,13 +3,18 @@
 package kafka
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
+	"github.com/mqbridge/mqb/test/harness"
 )
 
 func TestACopyThatLacksItsBeginningSaysSo(t *testing.T) {
@@ -111,4 +116,31 @@ func TestABackupWarnsOfTheOffsetsOfItsGroup(t *testing.T) {
 	claim.Spec = &route.Spec{FaithfulCopy: true, Output: route.Endpoint{Config: storedInput{}}}
 	openClaim(t, m.reader.source, claim)
 	m.wantWarnings("a new group_id")
+}
+
+// aMissedTombstoneIsNamed shares the broker that compacts soon.
+func aMissedTombstoneIsNamed(t *testing.T, n *groupsNode) {
+	m := newSteppedCopyIn(t, n.second, kafkatopic.CleanupPolicy, "compact", kafkatopic.TombstoneTime, "0", "segment.ms", "50", "min.cleanable.dirty.ratio", "0.001")
+	put := func(key string, value []byte) {
+		m.broker.Produce(t, &kgo.Record{Topic: m.from, Key: []byte(key), Value: value})
+	}
+
+	put("deleted", []byte("a"))
+	m.start()
+	m.copy(1)
+	put("kept", []byte("b"))
+	m.start()
+	m.wantWarnings()
+
+	put("deleted", nil)
+	harness.Eventually(t, groupsPatience, func() error {
+		put("other", []byte("c"))
+		if slices.ContainsFunc(committedPayloads(t, m.broker, m.from), func(value []byte) bool { return value == nil }) {
+			return errors.New("the tombstone is still there")
+		}
+
+		return nil
+	})
+	m.start()
+	m.wantWarnings("may keep keys that its source")
 }

@@ -54,6 +54,8 @@ type committedLog struct {
 	partition int32
 	stretch   stretch
 	chunks    []logChunk
+	// isRaw adds markers and aborted records, so that only compaction leaves offsets out.
+	isRaw bool
 }
 
 var probeDecompressor = kgo.DefaultDecompressor()
@@ -81,6 +83,10 @@ func (l *committedLog) fetch(ctx context.Context, offset int64, maxBytes int32, 
 	defer func() { <-unpackTurns }()
 
 	options := kgo.ProcessFetchPartitionOpts{Topic: l.topic, Partition: l.partition, Offset: l.start, IsolationLevel: kgo.ReadCommitted()}
+	if l.isRaw {
+		options.IsolationLevel, options.KeepControlRecords = kgo.ReadUncommitted(), true
+	}
+
 	fetched, next := kgo.ProcessFetchPartition(options, &answer.Topics[0].Partitions[0], probeDecompressor, nil)
 	for _, record := range fetched.Records {
 		visit(record)

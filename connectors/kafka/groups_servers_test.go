@@ -68,6 +68,7 @@ func TestGroups(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *groupsNode){
 		"every offset":      everyOffsetIsTranslatedLikeAPlainScan,
 		"compaction":        compactionOnEitherSideKeepsOffsetsExact,
+		"missed tombstone":  aMissedTombstoneIsNamed,
 		"move":              aGroupFollowsUntilItIsHandedOver,
 		"frozen follower":   aFrozenFollowerCannotMoveAGroupAfterItsHandOver,
 		"broken order":      aBrokenOrderBlocksAGroup,

@@ -44,12 +44,14 @@ func (p *producer) checkLimit(ctx context.Context, s *sink, topic string) error 
 	old := p.limits[topic]
 	p.mu.Unlock()
 
-	if s.settings.batchBytes > 0 || old == maxBatchBytes {
-		return nil // the user or the broker has decided
+	if before := s.topics.get(topic).maxBytes; s.config.FollowSettings { // the source may just have raised its limit
+		if s.watcher.compareSettings(ctx); s.topics.get(topic).maxBytes > before {
+			return s.wrapTopicError(topic, "produce", errLimitRaised)
+		}
 	}
 
-	if s.config.FollowSettings {
-		s.watcher.compareSettings(ctx) // the source may just have raised its limit
+	if s.settings.batchBytes > 0 || old == maxBatchBytes {
+		return nil // the user or the broker has decided
 	}
 
 	if err := s.rereadLimit(ctx, topic); err != nil && !isDenied(err) {

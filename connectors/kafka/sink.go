@@ -93,7 +93,7 @@ func (s *sink) Prepare(ctx context.Context, _ connectors.Partition) (connectors.
 // openWriter creates the topic if it does not exist, and makes the writer.
 func (s *sink) openWriter(ctx context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	w := newWriter(s, claim)
-	if err := w.open(ctx, w.life); err != nil {
+	if err := w.open(ctx); err != nil {
 		return nil, err
 	}
 

@@ -143,10 +143,9 @@ func (s *sink) leavesSizeToBroker(topic topicSettings) bool {
 }
 
 // open prepares a new writer. A mirror creates the topic now, since it may have no records. A restore learns
-// from its first message what to create. run ends with the run of the writer.
-func (w *writer) open(ctx, run context.Context) error {
+// from its first message what to create.
+func (w *writer) open(ctx context.Context) error {
 	s := w.sink
-	w.run = run
 	s.logSettings(w.log)
 	target, isKnown := s.targetOf(w.sourceTopic())
 	if s.mirror.isRestore || !isKnown {

@@ -124,7 +124,8 @@ func (m *member) Open(ctx context.Context, claim connectors.Claim) (connectors.W
 	}
 
 	w := &txWriter{member: m, writer: newWriterOf(m.session.sender, claim), store: store, key: claim.Key, version: claim.Record.Version}
-	if err := w.writer.open(ctx, m.life); err != nil {
+	w.writer.run = m.life
+	if err := w.writer.open(ctx); err != nil {
 		return nil, err
 	}
 

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -40,7 +41,10 @@ type steppedCopy struct {
 }
 
 func newSteppedCopy(t *testing.T, settings ...string) *steppedCopy {
-	b := harness.Kafka(t)
+	return newSteppedCopyIn(t, harness.Kafka(t), settings...)
+}
+
+func newSteppedCopyIn(t *testing.T, b *harness.KafkaBroker, settings ...string) *steppedCopy {
 	from := b.Topic(t, 1, settings...)
 	return &steppedCopy{T: t, broker: b, from: from, to: from + ".copy", log: &sharedLog{}, claim: func(*connectors.Claim) {}}
 }
@@ -166,6 +170,26 @@ func TestAnIdleCopyFollowsItsSourceOnRequest(t *testing.T) {
 	m.alter(m.from, kafkatopic.CleanupPolicy, "compact")
 	m.awaitSetting(m.to, kafkatopic.CleanupPolicy, "compact")
 	m.wantWarnings()
+}
+
+func TestAFollowingCopyWaitsForTheLimitOfItsSource(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t, kafkatopic.MaxMessageBytes, "10000")
+	m.output = []option{func(c *Config, _ *route.Spec) { c.FollowSettings = true }}
+	m.start()
+	m.alter(m.from, kafkatopic.MaxMessageBytes, "50000")
+
+	value := make([]byte, 20000)
+	_, _ = rand.Read(value)
+	m.broker.Produce(t, &kgo.Record{Topic: m.from, Value: value})
+	batch := read(t, m.reader)
+	defer batch.Release()
+
+	if err := m.writer.Write(t.Context(), batch, 0, 1); !errors.Is(err, errLimitRaised) {
+		t.Fatalf("got %v, want a retry", err)
+	}
+
+	m.awaitSetting(m.to, kafkatopic.MaxMessageBytes, "50000")
 }
 
 func TestBrokersGetTheNearestSettingsThatTheyAccept(t *testing.T) {

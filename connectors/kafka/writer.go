@@ -58,7 +58,7 @@ func newWriterOf(through *sender, claim connectors.Claim) *writer {
 		metadata: through.sink.headers.NewMetadata(claim.Identity()),
 		losses:   faithful.NewLosses(claim, keptProperties...),
 		names:    map[string]string{}, notedShapes: map[string]notedShape{},
-		copied: newCopiedPartition(through.sink, claim),
+		copied: newCopiedPartition(through.sink, claim), run: through.life,
 	}
 	w.forgetTopics()
 	return w
