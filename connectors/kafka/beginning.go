@@ -174,7 +174,8 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 }
 
 func copyAgainAdvice(claim connectors.Claim) string {
-	return "(mqbctl checkpoint reset " + claim.Route + " copies all records again, or those of one --partition; to avoid repeats, first pause the route and empty its copies)"
+	return "(mqbctl checkpoint reset " + claim.Route + " copies all records again, or those of one --partition; after mqbctl run, add --data-dir; " +
+		"to avoid repeats, first pause the route and empty its copies)"
 }
 
 func groupReason(group string) string {

@@ -176,7 +176,9 @@ func TestAFollowingCopyWaitsForTheLimitOfItsSource(t *testing.T) {
 	t.Parallel()
 	m := newSteppedCopy(t, kafkatopic.MaxMessageBytes, "10000")
 	m.output = []option{func(c *Config, _ *route.Spec) { c.FollowSettings = true }}
+	m.broker.ProduceN(t, m.from, 0, 0, 1)
 	m.start()
+	m.copy(1)
 	m.alter(m.from, kafkatopic.MaxMessageBytes, "50000")
 
 	value := make([]byte, 20000)
