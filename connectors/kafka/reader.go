@@ -78,6 +78,8 @@ type reader struct {
 	placement string // the value of propertyPartition
 	settings  storedSettings
 	losses    *faithful.Losses
+	// marksCompressed means that an output needs metaCompressed.
+	marksCompressed bool
 	// ownBytes is about what appendMetadata and appendProperties add to a message.
 	ownBytes int64
 
