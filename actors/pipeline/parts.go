@@ -204,11 +204,22 @@ func (c *partCommitter) sealIfDue(ctx context.Context) error {
 		return c.sealPart(ctx, nil)
 	}
 
-	if c.inherited == nil && !c.sealTimer.isSet() {
+	switch {
+	case c.inherited != nil || c.sealTimer.isSet():
+	case c.needsEmptyPart():
+		c.sealTimer.set(c.out.Claim.Spec.Roll.Age)
+	default:
 		c.sealTimer.set(c.out.Claim.Spec.CheckpointInterval)
 	}
 
 	return nil
+}
+
+// needsEmptyPart reports whether the open range gets a part even without messages, such as the offsets of an
+// aborted transaction. A restore takes a hole between two parts for a lost one.
+func (c *partCommitter) needsEmptyPart() bool {
+	spec := c.out.Claim.Spec
+	return spec.FaithfulCopy && c.sets.writer == nil && !c.from.IsZero() && c.end.Compare(c.from) > 0 && !spec.InputCapabilities().Changing
 }
 
 // countStaged adds messages [i, j) to the counts of the open part.
@@ -341,7 +352,7 @@ func (c *partCommitter) sealPart(ctx context.Context, flushed chan struct{}) err
 		}
 
 		c.inherited = nil
-	} else if c.openPart.rows > 0 {
+	} else if c.openPart.rows > 0 || c.needsEmptyPart() {
 		var err error
 		if part.intent, err = c.promiseOpenPart(ctx); err != nil {
 			return err

@@ -31,6 +31,22 @@ func TestTemplatesAreCheckedBeforeTheRouteRuns(t *testing.T) {
 	}
 }
 
+func TestACopyWritesNoInternalTopicOfKafkaOrMqb(t *testing.T) {
+	spec := &route.Spec{FaithfulCopy: true}
+	spec.Input.Config = &Config{URL: "a:9092", Topic: "x,y"}
+	s, err := newSink(&Config{URL: "b:9092", Topic: "${metadata:mqb.src.topic}"}, spec)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+
+	for topic, want := range map[string]bool{"__connect-offsets": true, "__consumer_offsets": false, "._transaction.state": false, "__mqb_positions": false, "a" + marksSuffix: false} {
+		if _, ok := s.targetOf(topic); ok != want {
+			t.Errorf("%s is accepted: %t", topic, ok)
+		}
+	}
+}
+
 func TestTemplatesAllocateNothing(t *testing.T) {
 	s, err := newSink(&Config{URL: "b:9092", Topic: "orders.${payload:type}", PartitionKey: "${payload:id}", Headers: &destination.Templates{"kind": "${payload:type}"}}, &route.Spec{})
 	if err != nil {

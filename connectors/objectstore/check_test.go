@@ -172,6 +172,21 @@ func TestACheckFollowsARunningBackupAndWritesNothing(t *testing.T) {
 	}
 }
 
+func TestAPartWithoutRecordsIsEmptyAndFillsItsRange(t *testing.T) {
+	t.Parallel()
+	for _, keys := range []string{"", "compression: gzip", "compression: zstd", "compression: lz4", "compression: zstd, encryption: {key: " + strings.Repeat("A", 43) + "=}"} {
+		r := newBackupRig(t, keys)
+		r.write(0, 9)
+		writer := r.stage(10, 9)
+		check(t, writer.Publish(t.Context(), must(writer.Seal(t.Context(), positionAt(10), positionAt(12), ""))))
+		r.write(12, 19)
+
+		if findings := r.findings(); len(findings) != 1 || findings[0].Kind != copycheck.KindSkipped {
+			t.Errorf("%s: %+v", keys, findings)
+		}
+	}
+}
+
 func TestACheckNamesBadParts(t *testing.T) {
 	t.Parallel()
 	edit := func(change func([]byte) []byte) func(string) {

@@ -33,7 +33,14 @@ type versionMark struct {
 
 // nameAfterVersion gives the parts of a run the names of its topic's version.
 func (b *partBucket) nameAfterVersion(ctx context.Context, claim *connectors.Claim) (err error) {
-	if b.mark, err = b.findVersion(ctx, claim.Partition.PartSource, claim.Record.Source); b.mark == nil || err != nil {
+	record := claim.Record
+	if record.Source == "" && claim.RecordOf != nil { // with several outputs, only the route's own record has it
+		if record, err = claim.RecordOf(ctx, claim.Partition.ID); err != nil {
+			return err
+		}
+	}
+
+	if b.mark, err = b.findVersion(ctx, claim.Partition.PartSource, record.Source); b.mark == nil || err != nil {
 		return err
 	}
 

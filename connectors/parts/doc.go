@@ -4,7 +4,8 @@
 // A part takes three steps, which the pipeline drives: commit a promise, create the part unless its name
 // exists, and move the position. The next owner reads a promised range again. If its count or checksum differs,
 // the input was changed, which is a gap. Content isn't compared after a middleware that varies: both versions
-// are right, and the name admits only one.
+// are right, and the name admits only one. The same holds for a Kafka backup, whose records have the current
+// settings of their topic.
 //
 // In an object store, the second step is a PUT with If-None-Match, or the request that completes a multipart
 // upload. The next run aborts the unfinished uploads of the promised name.

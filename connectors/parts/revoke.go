@@ -139,7 +139,7 @@ func (w *inventory) isPromised(in checkpoint.Intent, size int64, label Label) bo
 	case !w.mayMeetEmptyParts():
 		return true // a range has only one content
 	case w.isEmptyPart(in.Name, size):
-		return false
+		return in.Records == 0
 	}
 
 	// The label is lost or hidden. That is safe if nobody else can have chosen the name.
