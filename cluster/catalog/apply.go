@@ -33,6 +33,8 @@ const (
 	PositionEarliest Position = "earliest"
 	// PositionLatest is in the dialect, but not supported yet.
 	PositionLatest Position = "latest"
+	// positionAfterCopies starts a new series after the records that an opposite mirror has copied into the input.
+	positionAfterCopies Position = "after-copies"
 )
 
 // ApplyOptions are the options of Apply.
@@ -119,13 +121,13 @@ const maxOlderSpecs = 16
 // each route succeeds or is refused independently, except with Atomic.
 func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]Result, error) {
 	switch opts.Position {
-	case PositionAuto, PositionKeep, PositionEarliest:
+	case PositionAuto, PositionKeep, PositionEarliest, positionAfterCopies:
 	case PositionLatest:
 		return nil, &Refusal{Reason: "position latest is not supported yet", Hint: "use keep, earliest, or a time such as now"}
 	default:
 		var err error
 		if opts.since, err = parseSince(string(opts.Position)); err != nil {
-			return nil, &Refusal{Reason: "position: " + err.Error(), Hint: "use keep, earliest, " + TimeForms}
+			return nil, &Refusal{Reason: "position: " + err.Error(), Hint: "use keep, earliest, after-copies, " + TimeForms}
 		}
 	}
 
@@ -143,16 +145,20 @@ func (c *Catalog) Apply(ctx context.Context, file []byte, opts ApplyOptions) ([]
 		}
 	}
 
-	holders, err := c.findSessionHolders(ctx, defs...)
+	others, err := c.findNeighbors(ctx, defs...)
 	if err != nil {
 		return nil, err
 	}
 
-	if opts.Atomic {
-		return c.applyAtomically(ctx, defs, holders, opts)
+	if opts.Prune {
+		others.forgetMirrorsExcept(defs)
 	}
 
-	results := applyEach(ctx, defs, func(i int) (Result, error) { return c.applyOne(ctx, defs[i], holders, opts) })
+	if opts.Atomic {
+		return c.applyAtomically(ctx, defs, others, opts)
+	}
+
+	results := applyEach(ctx, defs, func(i int) (Result, error) { return c.applyOne(ctx, defs[i], others, opts) })
 	if opts.Prune {
 		return c.prune(ctx, defs, results, opts.DryRun)
 	}
@@ -196,7 +202,7 @@ func asOutOfTime(ctx context.Context, name string, err error) error {
 	return fmt.Errorf("route %s: %w", name, ErrOutOfTime)
 }
 
-func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionHolders, opts ApplyOptions) (res Result, err error) {
+func (c *Catalog) applyOne(ctx context.Context, def definition, others neighbors, opts ApplyOptions) (res Result, err error) {
 	entry, err := c.findSettled(ctx, def.Spec.Name)
 	if err != nil {
 		return Result{}, err
@@ -207,9 +213,9 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, holders sessionH
 	}
 
 	if old := c.storedOutboxSpec(entry); old != nil || def.Spec.Outbox != nil {
-		res, err = c.applyWithOutbox(ctx, entry, old, def, holders, opts)
+		res, err = c.applyWithOutbox(ctx, entry, old, def, others, opts)
 	} else {
-		res, err = c.storeRoute(ctx, entry, def, holders, opts)
+		res, err = c.storeRoute(ctx, entry, def, others, opts)
 	}
 
 	res.Guarantee = def.inferred.Guarantee
@@ -229,7 +235,7 @@ func (c *Catalog) newRoute(ctx context.Context, uid, spec string) lease.Route {
 }
 
 // storeRoute creates or changes a route. entry is the stored one, or nil.
-func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, holders sessionHolders, opts ApplyOptions) (_ Result, err error) {
+func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, others neighbors, opts ApplyOptions) (_ Result, err error) {
 	name := def.Spec.Name
 	for try := range maxTries {
 		if try > 0 {
@@ -238,24 +244,26 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			}
 		}
 
-		if entry != nil && entry.Route.Spec == def.YAML {
+		// A route that was first applied without after-copies would send all copies back.
+		isFailBack := opts.Position == positionAfterCopies
+		if entry != nil && entry.Route.Spec == def.YAML && (!isFailBack || entry.Route.AfterCopies) {
 			res := Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}
 			if !opts.since.IsZero() {
 				res.Position = "keeps its position; mqbctl checkpoint set moves it"
 			} else if opts.Position == PositionEarliest {
 				res.Position = "keeps its position; mqbctl checkpoint reset moves it"
+			} else if isFailBack {
+				res.Position = "keeps its position; for another fail-back, give it a new name"
 			}
 
 			return res, nil
 		}
 
-		if !opts.since.IsZero() {
-			if err := c.checkStart(ctx, def.Spec, opts.since); err != nil {
-				return Result{}, err
-			}
+		if err := c.checkPositionOption(ctx, def.Spec, opts); err != nil {
+			return Result{}, err
 		}
 
-		if err := holders.check(def); err != nil {
+		if err := others.check(def); err != nil {
 			return Result{}, err
 		}
 
@@ -267,9 +275,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 			}
 
 			created := c.newRoute(ctx, c.cfg.NewID(), def.YAML)
-			if !opts.since.IsZero() {
-				created.StartAt(opts.since)
-			}
+			opts.setStart(&created)
 
 			ok, err := c.putRoute(ctx, Entry{Name: name}, created, opts)
 			if err != nil || ok {
@@ -292,8 +298,8 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 func (c *Catalog) describeStart(res *Result, spec *route.Spec, opts ApplyOptions) {
 	var start string
 	switch source := c.cfg.Registry.DeclaredInput(spec).Source; {
-	case !opts.since.IsZero():
-		res.Position = "starts at " + FormatTime(opts.since)
+	case opts.chosenStart() != "":
+		res.Position = "starts " + opts.chosenStart()
 		return
 	case source.StartsAtEnd:
 		start, res.ResetReadsAll = "starts with new records", true
@@ -349,13 +355,10 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 
 	// The next run of such a schedule starts at the beginning anyway.
 	needsNoPosition := (len(res.Changes) > 0 || redivision != "") && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
-	if opts.Position == PositionEarliest || !opts.since.IsZero() || needsNoPosition {
-		next.Series, res.Position = c.cfg.NewID(), "starts again at the beginning"
+	if opts.Position == PositionEarliest || opts.chosenStart() != "" || needsNoPosition {
+		next.Series, res.Position = c.cfg.NewID(), "starts again "+cmp.Or(opts.chosenStart(), "at the beginning")
 		next.Rewind()
-		if !opts.since.IsZero() {
-			res.Position = "starts again at " + FormatTime(opts.since)
-			next.StartAt(opts.since)
-		}
+		opts.setStart(&next)
 
 		if opts.DryRun {
 			return res, true, nil
