@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -230,6 +231,25 @@ func TestARestoreTakesTheSettingsThatKeepMost(t *testing.T) {
 	}
 
 	r.log.await(t, `newest="retention.ms=8000000"`)
+}
+
+type unreachableHistory struct{ io.Closer }
+
+func (unreachableHistory) Settings(context.Context, string) (_, _ kafkatopic.Settings, _ error) {
+	return nil, nil, io.ErrUnexpectedEOF
+}
+
+func TestARestoreCreatesNoTopicWithoutItsStoredSettings(t *testing.T) {
+	t.Parallel()
+	b := harness.Kafka(t)
+	topic := b.Topic(t, 1) + "-new"
+	s := newTestSink(t, b.Addr, topic, faithfully, func(_ *Config, spec *route.Spec) { spec.Input.Config = storedInput{} })
+	s.mirror.history = unreachableHistory{io.NopCloser(nil)}
+	s.mirror.stored.Store(topic, &storedShape{topicShape: topicShape{partitions: 1}})
+
+	if _, err := s.lookUpTopic(t.Context(), topic, topicRequest{log: slog.New(slog.DiscardHandler)}); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestABackupOutlivesItsTopic(t *testing.T) {

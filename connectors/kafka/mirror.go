@@ -192,6 +192,10 @@ func (s *sink) findShape(ctx context.Context, sourceTopic, target string, log *s
 // needsShape reports whether a failure of findShape must stop the writer. The last records of a deleted topic need
 // a target too, and an outbox is emptied without its source.
 func (s *sink) needsShape(ctx context.Context, target string, cause error) bool {
+	if s.mirror.isRestore {
+		return true
+	}
+
 	if s.mirror.input.isRetiring(cause) {
 		return false
 	}
