@@ -230,7 +230,7 @@ func TestARestoreTakesTheSettingsThatKeepMost(t *testing.T) {
 		t.Errorf("the new topic has %s, %v", config.Encode(), err)
 	}
 
-	r.log.await(t, `newest="retention.ms=8000000"`)
+	r.log.await(t, "--topic "+topic+"-new --add-config 'retention.ms=8000000')")
 }
 
 type unreachableHistory struct{ io.Closer }

@@ -99,8 +99,8 @@ func (s *sink) restoredShape(ctx context.Context, target string, stored *storedS
 
 	shape.config = shape.config.KeepingMost(most)
 	if changes := shape.config.ChangesTo(newest); changes != "" {
-		s.warnOnce(log, target, "kafka: the settings of the topic changed during its backup, so the new topic gets those that keep most "+
-			"(when older records may go, set the newest ones with kafka-configs.sh --alter --add-config)", "newest", changes)
+		s.warnOnce(log, target, "kafka: the settings of "+stored.sourceTopic+" changed during its backup, so "+target+" gets those that keep most "+
+			"(when older records may go, set the newest ones: kafka-configs.sh --bootstrap-server BROKER --alter --topic "+target+" --add-config '"+changes+"')")
 	}
 
 	return shape, nil
