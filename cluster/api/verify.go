@@ -156,8 +156,11 @@ func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest)
 	check := routecheck.Check{IsBackupOnly: req.BackupOnly, Options: copycheck.Options{
 		IsQuick: req.Quick, SkipsLag: req.SkipLag, HasMoved: req.Moved, Patience: req.Patience, Memory: verifyMemory,
 	}}
-	check.Registry, check.Env = s.cfg.Catalog.Connectors()
-	check.Env.Budget = message.NewBudget(verifyMemory) // a route with a slow output may hold the whole budget of the node
+	registry, env := s.cfg.Catalog.Connectors()
+	env.Budget = message.NewBudget(verifyMemory) // a route with a slow output may hold the whole budget of the node
+	check.NewSource = func() (io.Closer, error) { return registry.Source(spec, env) }
+	check.NewSink = func() (io.Closer, error) { return registry.Sink(spec, spec.Outputs()[0], env) }
+
 	report, err := check.Run(ctx, spec)
 	if errors.Is(err, routecheck.ErrRefused) {
 		err = &Error{Message: err.Error(), Code: CodeRefused}

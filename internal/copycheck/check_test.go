@@ -309,7 +309,7 @@ func TestTopicsAndSettingsAreCompared(t *testing.T) {
 		{&testSide{}, "topic", ""},
 		{&testSide{logs: logs("a"), settings: kafkatopic.Usual}, "topic", ""},
 		{&testSide{logs: logs("", "", "a"), settings: kafkatopic.Usual}, "topic", ""},
-		{&testSide{logs: logs("a", "", ""), settings: kafkatopic.Usual}, "", ""},
+		{&testSide{logs: logs("x", "", ""), settings: kafkatopic.Usual}, "topic, changed 0>0", ""},
 		{&testSide{logs: logs("a", ""), settings: kafkatopic.Settings{kafkatopic.RetentionTime: "5", kafkatopic.RetentionBytes: "5"}}, "setting, setting", ""},
 		{&testSide{logs: logs("a", "")}, "", "the settings, which can't be read"},
 		{&testSide{logs: logs("a"), isBackup: true}, "", ""},

@@ -60,7 +60,7 @@ func (p *plan) recopyAdvice(target Topic) string {
 		return "keep the source, and copy it into another topic: this one has records of other producers"
 	}
 
-	return fmt.Sprintf("keep the source, and copy the topic again: pause the route, delete %s in the target, run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", target.Name, p.options.Route)
+	return fmt.Sprintf("keep the source; if it has all records that you need, copy the topic again: pause the route, delete %s in the target, run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", target.Name, p.options.Route)
 }
 
 func (p *plan) addTopic(name string, source Topic) {
@@ -76,12 +76,10 @@ func (p *plan) addTopic(name string, source Topic) {
 	case !exists:
 		p.add(KindTopic, name, p.catchUpAdvice(), "the target doesn't have this topic")
 		return
-	case len(target.Logs) < len(numbers) || !p.source.IsBackup && !p.options.HasMoved && hasRecordsBeyond(target, source):
-		p.add(KindTopic, name, "set like_source: true and no partitions on the output; then "+p.recopyAdvice(target),
-			"it has %s in the target, but %d in the source, so its records can't keep their places", wording.Count(len(target.Logs), "partition"), len(source.Logs))
-		return
 	default:
-		p.compareSettings(name, source, target)
+		if p.compareSettings(name, source, target); !p.comparePartitions(name, source, target, len(numbers)) {
+			return
+		}
 	}
 
 	for _, number := range numbers {
@@ -91,6 +89,21 @@ func (p *plan) addTopic(name string, source Topic) {
 			next.mayCompact = target.Settings.Compacts()
 		}
 	}
+}
+
+// comparePartitions reports whether records can have kept their partitions. A backup doesn't tell how many its topic had.
+func (p *plan) comparePartitions(name string, source, target Topic, all int) bool {
+	hasMore := len(target.Logs) > len(source.Logs) && !p.source.IsBackup
+	counts := fmt.Sprintf("it has %s in the target, but %d in the source", wording.Count(len(target.Logs), "partition"), len(source.Logs))
+	switch {
+	case len(target.Logs) < all || hasMore && !p.options.HasMoved && hasRecordsBeyond(target, source):
+		p.add(KindTopic, name, "set like_source: true and no partitions on the output; then "+p.recopyAdvice(target), "%s, so its records can't keep their places", counts)
+		return false
+	case hasMore && !p.options.HasMoved:
+		p.add(KindTopic, name, "if you want that, verify with --moved; otherwise "+p.recopyAdvice(target), "%s, so a producer that moves puts a key into another partition", counts)
+	}
+
+	return true
 }
 
 // hasRecordsBeyond reports whether the target has used partitions that the source doesn't have.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/copycheck"
 	"github.com/mqbridge/mqb/route"
 )
@@ -84,8 +83,8 @@ type Check struct {
 	// IsBackupOnly reads only the backup, so its Kafka may be gone.
 	IsBackupOnly bool
 
-	Registry *connectors.Registry
-	Env      connectors.Env
+	// These build the Source and the Sink of the route.
+	NewSource, NewSink func() (io.Closer, error)
 }
 
 // Run masks secrets in its report and its error. If ctx ends, it also returns what it has found.
@@ -94,7 +93,7 @@ func (c Check) Run(ctx context.Context, spec *route.Spec) (copycheck.Report, err
 		return copycheck.Report{}, err
 	}
 
-	spec, err := connectors.WithSecrets(spec)
+	spec, err := spec.WithSecrets()
 	if err != nil {
 		return copycheck.Report{}, err
 	}
@@ -132,10 +131,7 @@ func (c Check) run(ctx context.Context, spec *route.Spec) (report copycheck.Repo
 	for _, side := range []struct {
 		route.Endpoint
 		open func() (io.Closer, error)
-	}{
-		{spec.Input, func() (io.Closer, error) { return c.Registry.Source(spec, c.Env) }},
-		{spec.Output, func() (io.Closer, error) { return c.Registry.Sink(spec, spec.Outputs()[0], c.Env) }},
-	} {
+	}{{spec.Input, c.NewSource}, {spec.Output, c.NewSink}} {
 		if c.IsBackupOnly && !isBackup(side.Endpoint) {
 			continue
 		}
@@ -146,7 +142,7 @@ func (c Check) run(ctx context.Context, spec *route.Spec) (report copycheck.Repo
 		}
 		defer opened.Close()
 
-		readable, ok := connectors.As[copycheck.Side](opened)
+		readable, ok := opened.(copycheck.Side)
 		if !ok {
 			return report, refuse(spec, "a backup of the type %s can't be checked (a backup in an object store can, also with a file:// url)", side.Type)
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/copycheck"
 	"github.com/mqbridge/mqb/internal/heap"
@@ -153,9 +154,12 @@ func (o *verifyOptions) verifyFile(ctx context.Context, c *cli.App, args []strin
 	}
 
 	heap.Limit(int64(memory))
-	check := routecheck.Check{Registry: builtin.Registry(), Env: localEnv(), IsBackupOnly: o.request.BackupOnly, Options: copycheck.Options{
+	check := routecheck.Check{IsBackupOnly: o.request.BackupOnly, Options: copycheck.Options{
 		IsQuick: o.request.Quick, HasMoved: o.request.Moved, Patience: o.request.Patience, Memory: int64(memory),
 	}}
+	env := connectors.Env{Node: localNode, Budget: message.NewBudget(int64(memory))}
+	check.NewSource = func() (io.Closer, error) { return builtin.Registry().Source(spec, env) }
+	check.NewSink = func() (io.Closer, error) { return builtin.Registry().Sink(spec, spec.Outputs()[0], env) }
 	if screen, ok := c.Err.(*cli.Screen); ok && screen.Terminal {
 		check.OnProgress = func(done, all int) { screen.ShowLine(fmt.Sprintf("checked %d of %d partitions", done, all)) }
 		defer screen.ShowLine("")
