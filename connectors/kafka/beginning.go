@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -41,7 +42,9 @@ type copiedPartition struct {
 	isAtGroup bool
 	// hasStarted means that a check of this run has succeeded.
 	hasStarted atomic.Bool
-	resuming   sync.Once
+	// isOverdue means that the run has written without a check, so the target may have been empty.
+	isOverdue atomic.Bool
+	resuming  sync.Once
 }
 
 // targetState is what a check has seen of a partition of the target. Its id is zero if the topic doesn't exist.
@@ -80,23 +83,33 @@ func (c *copiedPartition) advance(b *message.Batch, end int) {
 	}
 }
 
-// checkBeginning must come before the first write into a topic, which would hide that it was empty. A failure doesn't
-// stop the run: the watcher tries again.
+// checkBeginning must come before the first write into a topic, which would hide that it was empty. A new topic may not
+// answer at once. A lasting failure doesn't stop the run: the watcher tries again.
 func (c *copiedPartition) checkBeginning(ctx context.Context, isNewTopic bool) {
 	if c == nil {
 		return
 	}
 
-	if logs, err := c.sink.watcher.findTargets(ctx, []*copiedPartition{c}); err == nil && logs[c] != nil {
-		c.resuming.Do(func() { c.checkTombstones(ctx, logs[c]) })
-		c.check(ctx, logs[c], isNewTopic)
+	for began := time.Now(); time.Since(began) < unreachableAfter; {
+		if logs, err := c.sink.watcher.findTargets(ctx, []*copiedPartition{c}); err == nil && logs[c] != nil {
+			c.resuming.Do(func() { c.checkTombstones(ctx, logs[c]) })
+			if err := c.check(ctx, logs[c], isNewTopic); err == nil || connectors.Classify(err) == connectors.ClassPermanent {
+				return
+			}
+		}
+
+		if wait.Sleep(ctx, fetchWait/2) != nil {
+			break
+		}
 	}
+
+	c.isOverdue.Store(true)
 }
 
 func (w *watcher) checkBeginnings(ctx context.Context, partitions []*copiedPartition) {
 	logs, _ := w.findTargets(ctx, partitions)
 	for c, log := range logs {
-		c.check(ctx, log, false)
+		_ = c.check(ctx, log, false) // the next round tries again
 	}
 }
 
@@ -145,13 +158,13 @@ func (w *watcher) listOffsets(ctx context.Context, client *kgo.Client, millis in
 }
 
 // check reads records only at the start of a run, and after the target has lost some. It warns once for each target.
-func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNewTopic bool) {
+func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNewTopic bool) error {
 	stored, wasSeen := c.sink.watcher.targets.Load(c.source)
 	before, _ := stored.(targetState)
 	now := targetState{id: target.info.id, start: target.start, hasWarned: before.hasWarned}
 	isReplaced := wasSeen && before.id != now.id && before.id != kadm.TopicID{}
 	if now.hasWarned = now.hasWarned && !isReplaced; wasSeen && now == before {
-		return
+		return nil
 	}
 
 	if !now.hasWarned {
@@ -160,7 +173,7 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 
 		reason, err := c.findLack(ctx, target, isReplaced || isNewTopic)
 		if err != nil {
-			return
+			return err
 		}
 
 		if now.hasWarned = reason != ""; now.hasWarned {
@@ -170,7 +183,9 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 	}
 
 	c.hasStarted.Store(true)
+	c.isOverdue.Store(false)
 	c.sink.watcher.targets.Store(c.source, now)
+	return nil
 }
 
 func copyAgainAdvice(claim connectors.Claim) string {
@@ -194,7 +209,7 @@ func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, is
 	}
 
 	// If the target is shorter than its source, a new output may never have got the last records.
-	mayLackFirst := isFirstStart || isNewTopic || target.size() == 0 || target.start > 0 && !c.startsLate()
+	mayLackFirst := isFirstStart || isNewTopic || target.size() == 0 || (target.start > 0 || c.isOverdue.Load()) && !c.startsLate()
 	if next == 0 || !mayLackFirst && (!isStart || target.end >= next) {
 		return "", nil
 	}

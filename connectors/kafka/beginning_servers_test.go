@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -85,6 +86,35 @@ func TestACopyThatLacksItsBeginningSaysSo(t *testing.T) {
 			m.wantWarnings(c.want...)
 		})
 	}
+}
+
+func TestACheckThatFailsAtTheStartIsMadeLater(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t)
+	m.broker.ProduceN(t, m.from, 0, 0, 5)
+	m.start()
+	m.copy(5)
+
+	// The later record hides that the new topic was empty.
+	target := m.broker.Topic(t, 1)
+	claim := m.reader.claim
+	claim.Record.Position = m.position
+	m.broker.Produce(t, &kgo.Record{Topic: m.from, Value: []byte("later"), Timestamp: time.Now().Truncate(time.Millisecond)})
+	m.copy(1)
+	last := consume(t, m.broker, m.from)[5]
+	m.broker.Produce(t, &kgo.Record{Topic: target, Value: last.Value, Timestamp: last.Timestamp})
+
+	m.sink.watcher.targets.Clear()
+	copied := newCopiedPartition(m.sink, claim)
+	copied.target = target
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	copied.checkBeginning(canceled, false)
+	copied.next.Store(6)
+	m.wantWarnings()
+
+	m.sink.watcher.checkBeginnings(t.Context(), []*copiedPartition{copied})
+	m.wantWarnings("deleted or emptied")
 }
 
 func TestAStartThatWasChosenStaysSilent(t *testing.T) {
