@@ -25,12 +25,12 @@ func (s *sink) Topics(ctx context.Context, _ []string) (copycheck.Listing, error
 		return copycheck.Listing{}, s.written.refuseCheck("its objects are named by their time, so they have no offsets", "set name_by: source_position, with a new prefix")
 	}
 
-	return s.written.listTopics(ctx)
+	return s.written.listTopics(ctx, (*backupListing).current)
 }
 
 // Topics implements copycheck.Side.
 func (s *source) Topics(ctx context.Context, _ []string) (copycheck.Listing, error) {
-	listing, err := s.listTopics(ctx)
+	listing, err := s.listTopics(ctx, func(listed *backupListing, topic string) int { return listed.newest[topic] })
 	if err == nil && len(listing.Topics) == 0 {
 		err = s.refuseCheck("no object there is a part of a Kafka partition", "check the prefix; objects that are named by their time can't be checked")
 	}
@@ -42,7 +42,8 @@ func (s *source) refuseCheck(reason, hint string) error {
 	return connectors.Permanent(fmt.Errorf("route %s: object_store: can't check %s as a Kafka backup: %s", s.spec.Name, s, reason), hint)
 }
 
-func (s *source) listTopics(ctx context.Context) (copycheck.Listing, error) {
+// listTopics gives the name of its topic to the version that the route writes or reads.
+func (s *source) listTopics(ctx context.Context, usedVersion func(*backupListing, string) int) (copycheck.Listing, error) {
 	if !s.config.isFaithful {
 		return copycheck.Listing{}, s.refuseCheck("the route doesn't keep keys and times there", "a backup needs faithful_copy: true, and the format normal or json")
 	}
@@ -57,7 +58,7 @@ func (s *source) listTopics(ctx context.Context) (copycheck.Listing, error) {
 	for _, name := range slices.Sorted(maps.Keys(listed.logs)) {
 		id, isKafka := parseKafkaLog(name)
 		if _, _, isPart := rangeOf(listed.logs[name][0].Key); isKafka && isPart {
-			logs = append(logs, s.newCheckedLog(id, listed))
+			logs = append(logs, s.newCheckedLog(id, listed, id.version == usedVersion(listed, id.topic)))
 		} else if stray := listed.logs[name][0]; stray.Size > maxEmptyBytes {
 			listing.Findings = append(listing.Findings, copycheck.Finding{
 				Kind: copycheck.KindForeignPart, Text: s.selection.urlOf(stray.Key) + " is not a part of a Kafka partition, but a restore would read it",
@@ -73,7 +74,7 @@ func (s *source) listTopics(ctx context.Context) (copycheck.Listing, error) {
 	for _, log := range logs {
 		listing.Findings = append(listing.Findings, log.checkRanges()...)
 		if _, exists := listing.Topics[log.topicName]; !exists {
-			listing.Topics[log.topicName] = copycheck.Topic{Name: log.topicName, Logs: map[int32]copycheck.Log{}}
+			listing.Topics[log.topicName] = copycheck.Topic{Name: log.topicName, IsReplaced: log.topicName != log.id.topic, Logs: map[int32]copycheck.Log{}}
 		}
 
 		listing.Topics[log.topicName].Logs[log.id.partition] = log
@@ -126,9 +127,9 @@ type checkedLog struct {
 	start, end int64
 }
 
-func (s *source) newCheckedLog(id kafkaLog, listed *backupListing) *checkedLog {
+func (s *source) newCheckedLog(id kafkaLog, listed *backupListing, isUsed bool) *checkedLog {
 	log := &checkedLog{source: s, id: id, topicName: id.topic, listed: listed}
-	if id.version < listed.current(id.topic) {
+	if !isUsed {
 		log.topicName = fmt.Sprintf("%s~v%d", id.topic, id.version)
 	}
 

@@ -90,7 +90,8 @@ func takeSnapshot(ctx context.Context, source, target Side) (found snapshot, err
 		return found, fmt.Errorf("input: %w", err)
 	}
 
-	if found.target, err = target.Topics(ctx, slices.Sorted(maps.Keys(named.Topics))); err != nil {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(named.Topics)), func(name string) bool { return named.Topics[name].IsReplaced })
+	if found.target, err = target.Topics(ctx, names); err != nil {
 		return found, fmt.Errorf("output: %w", err)
 	}
 
@@ -110,7 +111,7 @@ func takeSnapshot(ctx context.Context, source, target Side) (found snapshot, err
 func (s snapshot) lacksPartitions() bool {
 	for name, topic := range s.source.Topics {
 		for number, log := range topic.Logs {
-			if start, end := log.Bounds(); s.target.Topics[name].Logs[number] == nil && (start < end || !s.target.IsBackup) {
+			if start, end := log.Bounds(); !topic.IsReplaced && s.target.Topics[name].Logs[number] == nil && (start < end || !s.target.IsBackup) {
 				return true
 			}
 		}
@@ -153,7 +154,10 @@ func (p *plan) report() Report {
 	report := Report{IsQuick: p.options.IsQuick, Differences: []Finding{}, Skipped: []Finding{}}
 	findings := p.findings
 	for _, next := range p.partitions {
-		report.Partitions, report.Records = report.Partitions+1, report.Records+next.records
+		if !next.isAlone || p.source.Topics == nil { // beside a comparison, they would count as equal
+			report.Partitions, report.Records = report.Partitions+1, report.Records+next.records
+		}
+
 		findings = append(findings, next.findings...)
 	}
 

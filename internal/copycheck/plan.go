@@ -29,7 +29,12 @@ func newPlan(found snapshot, options Options) *plan {
 func (s snapshot) plan(options Options) *plan {
 	work := newPlan(s, options)
 	for _, name := range slices.Sorted(maps.Keys(s.source.Topics)) {
-		work.addTopic(name, s.source.Topics[name])
+		if topic := s.source.Topics[name]; topic.IsReplaced {
+			work.add(KindSkipped, name, "", "all records, since the restore leaves out this earlier topic; only the parts were checked")
+			work.addAlone(name, topic)
+		} else {
+			work.addTopic(name, topic)
+		}
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.target.Topics)) {
@@ -160,6 +165,7 @@ func (p *plan) addPartition(name string, number int32, source, target Topic) *pa
 
 func (p *plan) addAlone(name string, topic Topic) {
 	for _, number := range slices.Sorted(maps.Keys(topic.Logs)) {
-		p.addPartition(name, number, Topic{}, topic).isAlone = true
+		next := p.addPartition(name, number, Topic{}, topic)
+		next.backup, next.isAlone = next.target, true
 	}
 }

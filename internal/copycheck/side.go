@@ -31,6 +31,8 @@ type Listing struct {
 // Topic is a topic on one side.
 type Topic struct {
 	Name string
+	// IsReplaced marks a topic of a backup that was deleted and created again. The route neither reads nor writes it.
+	IsReplaced bool
 	// Logs has the partitions by their numbers. A backup lacks those without records.
 	Logs map[int32]Log
 	// Settings is nil if they can't be read. It is nil for a backup, too.

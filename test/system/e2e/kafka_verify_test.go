@@ -117,7 +117,22 @@ func TestABackupAndItsRestoreAreProvedFromAFile(t *testing.T) {
 		t.Fatalf("the backup has the parts %q", parts)
 	}
 
-	fleettest.Must(t, os.Remove(parts[1]))
+	fleettest.Must(t, os.Rename(parts[1], filepath.Join(dir, "part")))
 	expectCtl(t, 1, []string{"verify", orphan, "--backup-only", "-o", "json"}, `"kind": "missing_part"`)
 	expectCtl(t, 1, []string{"verify", backup}, "the target lacks the record at offset 10 of the source")
+
+	// Only the parts of an earlier topic are checked, and they don't count as equal records.
+	fleettest.Must(t, os.Rename(filepath.Join(dir, "part"), parts[1]))
+	for _, name := range []string{topic, topic + ".restored"} {
+		kafka.DeleteTopic(t, name)
+		kafka.CreateTopic(t, name, 2)
+	}
+
+	kafka.ProduceN(t, topic, 0, 100, 5)
+	for _, file := range []string{backup, restore} {
+		state := []string{"--data-dir", filepath.Join(dir, "state")}
+		expectCtl(t, 0, append([]string{"checkpoint", "reset", strings.TrimSuffix(filepath.Base(file), ".yaml"), "--yes"}, state...))
+		expectCtl(t, 0, append([]string{"run", file}, state...))
+		expectCtl(t, 0, []string{"verify", file}, "not compared in "+topic+"~v1", "found 5 records equal")
+	}
 }
