@@ -157,7 +157,7 @@ func (a *alignment) end(first int64) (int64, error) {
 		return first, nil
 	case a.next == 0:
 		return 0, blocked("none of its records from offset %d on is among the last ones of the other cluster: "+
-			"the originals or the copies may have expired, a step may have changed them, or the mirror was far behind", first)
+			"the originals or the copies may have expired, a step or the key headers may have changed them, or the mirror was far behind", first)
 	case a.skipped != noOffset:
 		return 0, blocked("the other cluster lacks the record at offset %d, which comes before the last copy at offset %d", a.skipped, a.last.offset)
 	case a.doubtful != noOffset:

@@ -81,6 +81,8 @@ func TestTheFirstDifferenceIsNamed(t *testing.T) {
 		"target has deleted young ones":   {source: "a@old b c", target: "- - c", want: "missing 1"},
 		"old ones were never copied":      {source: "a@old b", target: "b", want: "missing 0"},
 		"target has deleted by size":      {source: "a b c", target: "- b c", settings: small, skipped: "1 record"},
+		"deleted by size, and changed":    {source: "a b c d", target: "- x c d", settings: small, want: "changed 1>1"},
+		"deleted by size, then changed":   {source: "a b c d", target: "- b x d", settings: small, want: "changed 2>2"},
 		"target has deleted too much":     {source: "a b c", target: "- - c", settings: small, want: "missing 0"},
 		"only compacted ones never lapse": {source: "k=1@old l=1", target: "- l=1", settings: compacted, want: "missing 0"},
 

@@ -2,6 +2,7 @@ package copycheck
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/kafkatopic"
@@ -49,6 +50,7 @@ func (p *partition) compareInOrder(ctx context.Context) (isDecided bool) {
 	pass := orderedPass{partition: p, originals: p.source.open(p.source.start), copies: p.target.open(p.target.start)}
 	pass.skipHeads(ctx, found)
 	first := pass.findMismatch(ctx)
+	pass.measureRest(ctx)
 	pass.originals.close()
 	pass.copies.close()
 
@@ -155,6 +157,18 @@ func (o *orderedPass) skipForeign(ctx context.Context, record Record) bool {
 	return true
 }
 
+// measureRest reads on while the size of the source may still explain the lacking records.
+func (o *orderedPass) measureRest(ctx context.Context) {
+	for o.originals.resume(); o.firstYoung != nil && o.deletesBySize() && !o.isBeyondSize(o.bytesAfterYoung); {
+		record, ok := o.originals.next(ctx)
+		if !ok {
+			return
+		}
+
+		o.bytesAfterYoung += int64(record.StoredBytes)
+	}
+}
+
 // judgeHeads returns a difference unless retention explains the heads.
 func (o *orderedPass) judgeHeads() (Finding, bool) {
 	switch {
@@ -165,7 +179,12 @@ func (o *orderedPass) judgeHeads() (Finding, bool) {
 	case o.target.start == 0 || o.older.count > 0:
 		return o.missingHead(o.lacking.first), true
 	case o.firstYoung != nil && !o.isBeyondSize(o.bytesAfterYoung):
-		return o.missingHead(*o.firstYoung), true
+		difference := o.missingHead(*o.firstYoung)
+		if o.deletesBySize() {
+			difference.Advice = "a copy that is less compressed reaches retention.bytes sooner, so first raise that or set compression.type in producer_options; then " + difference.Advice
+		}
+
+		return difference, true
 	}
 
 	return Finding{}, false
@@ -213,6 +232,11 @@ func (o *orderedPass) explain(ctx context.Context, at mismatch) Finding {
 // mayHaveExpired reports whether the target has deleted records, and retention.ms lets the source delete this one.
 func (p *partition) mayHaveExpired(record Record) bool {
 	return p.target.start > 0 && p.retention != nil && time.Now().UnixMilli()-record.Time > p.retention.Retains(kafkatopic.RetentionTime)
+}
+
+// deletesBySize reports whether the target may have deleted records by a retention.bytes that the source has too.
+func (p *partition) deletesBySize() bool {
+	return p.target.start > 0 && p.isBeyondSize(math.MaxInt64-1)
 }
 
 // isBeyondSize reports whether retention.bytes lets the source delete a record that so many bytes follow.

@@ -41,7 +41,7 @@ func (p *partition) compareEnds(ctx context.Context) {
 
 // lacksFirst reports whether the first records of the target show that it lacks the first one of the source.
 func (p *partition) lacksFirst(source, target []Record) bool {
-	if setOf(target).has(source[0]) || p.target.start > 0 && p.isBeyondSize(maxLogBytes) {
+	if setOf(target).has(source[0]) || p.deletesBySize() {
 		return false
 	}
 
@@ -49,9 +49,6 @@ func (p *partition) lacksFirst(source, target []Record) bool {
 	byTime := func(a, b Record) int { return cmp.Compare(a.Time, b.Time) }
 	return p.source.start == 0 || setOf(source).has(target[0]) || slices.MinFunc(target, byTime).Time > slices.MaxFunc(source, byTime).Time
 }
-
-// maxLogBytes is more than any partition has.
-const maxLogBytes = 1 << 62
 
 // compareLast waits until the target has the last record of the source.
 func (p *partition) compareLast(ctx context.Context) {

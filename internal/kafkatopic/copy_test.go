@@ -86,3 +86,9 @@ func TestAFollowingCopyNeverAcceptsLess(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAFailBackGetsNoWarningForTheLimitThatTheMirrorHasLifted(t *testing.T) {
+	if got := with(Settings{MaxTimeAhead: Unlimited}).RefusalsIn(Usual); got != nil {
+		t.Errorf("got %q", got)
+	}
+}

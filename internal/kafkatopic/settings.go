@@ -132,8 +132,13 @@ func (c Settings) RefusalsIn(target Settings) (settings []string) {
 		settings = append(settings, c.describe(MaxMessageBytes, target))
 	}
 
-	// Brokers before Kafka 3.6 don't have this setting.
-	if c[MaxTimeAhead] != "" && target[MaxTimeAhead] != "" && target.Amount(MaxTimeAhead) < c.Amount(MaxTimeAhead) {
+	// Brokers before Kafka 3.6 don't have this setting. Each copy has no limit, so that says nothing about the records.
+	needed := c.Amount(MaxTimeAhead)
+	if needed == math.MaxInt64 {
+		needed = Usual.Amount(MaxTimeAhead)
+	}
+
+	if c[MaxTimeAhead] != "" && target[MaxTimeAhead] != "" && target.Amount(MaxTimeAhead) < needed {
 		settings = append(settings, c.describe(MaxTimeAhead, target))
 	}
 
