@@ -278,7 +278,7 @@ func TestABackupOutlivesItsTopic(t *testing.T) {
 	r.restore(r.url, "-new")
 	awaitEqual(t, r.broker, topic, topic+"-new")
 
-	advised := r.url + "**/part-" + topic + "-0*"
+	advised := r.url + "**/part-" + topic + "-00000*"
 	r.log.await(t, "leaves out the earlier topic (to get its records, restore the url "+advised+")")
 	r.restore(advised, "-old")
 	r.log.await(t, "leaves out the later topic")

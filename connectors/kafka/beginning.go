@@ -215,7 +215,12 @@ func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, is
 	}
 
 	config, _ := c.sink.readConfig(ctx, c.target) // the topic may be missing, or the right to ask
-	source, err := c.findExpected(ctx, next, config)
+	retention := config.Retains(kafkatopic.RetentionTime)
+	if target.start == 0 {
+		retention = math.MaxInt64 // it has deleted nothing, so it never got what it lacks
+	}
+
+	source, err := c.findExpected(ctx, next, retention)
 	if err != nil {
 		return "", err
 	}
@@ -298,7 +303,7 @@ func (c *copiedPartition) findSource(ctx context.Context) (log *committedLog, er
 }
 
 // findExpected returns the part of the source before next whose copies the target should have.
-func (c *copiedPartition) findExpected(ctx context.Context, next int64, target kafkatopic.Settings) (*committedLog, error) {
+func (c *copiedPartition) findExpected(ctx context.Context, next, retention int64) (*committedLog, error) {
 	log, err := c.findSource(ctx)
 	if err != nil {
 		return nil, err
@@ -306,7 +311,7 @@ func (c *copiedPartition) findExpected(ctx context.Context, next int64, target k
 
 	// The target may have deleted records that have expired, or will within the difference of two clocks.
 	since := c.claim.Times.Since
-	if retention := target.Retains(kafkatopic.RetentionTime); retention < c.sink.now().UnixMilli() {
+	if retention < c.sink.now().UnixMilli() {
 		if expiry := time.UnixMilli(c.sink.now().UnixMilli() - retention).Add(time.Minute).Truncate(time.Second); expiry.After(since) {
 			since = expiry
 		}
@@ -335,14 +340,24 @@ func (c *copiedPartition) isComparable(source, target *committedLog, config kafk
 	return keepsPartition && c.keepsAllRecords() && config[kafkatopic.TimestampType] != "LogAppendTime"
 }
 
-// warnOfGroupStart is for the faithful copies whose output can't look for the skipped records, such as a backup.
-func (r *reader) warnOfGroupStart(offset int64, log offsetRange) {
-	isChecked := slices.ContainsFunc(r.claim.Spec.Outputs(), func(leg route.OutputLeg) bool {
-		output, isKafka := leg.Endpoint.Config.(*Config)
-		return isKafka && output.dependsOnlyOnTopic()
-	})
+// warnOfGroupStart is for the faithful copies whose output doesn't look for the skipped records itself.
+func (r *reader) warnOfGroupStart(ctx context.Context, offset int64, log offsetRange) {
+	spec := r.claim.Spec
+	mayLackThem := func(leg route.OutputLeg) bool {
+		switch output := leg.Endpoint.Config.(type) {
+		case *Config:
+			return !output.dependsOnlyOnTopic() && !spec.ExitOnEmpty
+		case historyConfig:
+			history := output.OpenHistory(spec)
+			defer history.Close()
 
-	if r.claim.Spec.FaithfulCopy && offset > log.start && r.source.settings.first != "latest" && !isChecked {
+			return history.IsEmpty(ctx)
+		}
+
+		return !spec.ExitOnEmpty // a job that is repeated continues at its group on purpose
+	}
+
+	if spec.FaithfulCopy && offset > log.start && r.source.settings.first != "latest" && slices.ContainsFunc(spec.Outputs(), mayLackThem) {
 		r.claim.Log.Warn(fmt.Sprintf("kafka: the copy skips the first records of topic %s: %s (unless the output has them, start again with an empty output and a new group_id)",
 			r.name, groupReason(r.source.config.GroupID)), "topic", r.name, logging.Surprise)
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"fmt"
 	"log/slog"
 	"math"
@@ -13,21 +14,29 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/message"
 )
 
-// metaCompressed marks a record of a faithful copy that its source stores compressed. It is no property, since
-// no output loses anything without it.
-const metaCompressed = metaSource + "kafka_compressed"
+// compressedRuns has the runKey of each faithful copy whose reader has met a compressed batch. Its writers look it up
+// here, since metadata would also reach steps and other outputs.
+var compressedRuns sync.Map
+
+// runKey is equal for the reader and the writers of a run.
+func runKey(claim connectors.Claim) any { return [2]string{claim.Run, claim.Partition.ID} }
+
+func (r *reader) noteCompressed() {
+	key := runKey(r.claim)
+	r.hasCompressed = true
+	compressedRuns.Store(key, r)
+	context.AfterFunc(r.life, func() { compressedRuns.CompareAndDelete(key, r) })
+}
 
 // noteCompression looks for the signs that a record needs more room in its copy than in its source.
-func (w *writer) noteCompression(r *kgo.Record, topic *topicSettings, b *message.Batch, m int) {
+func (w *writer) noteCompression(r *kgo.Record, topic *topicSettings, hasCompressedSource bool) {
 	s := w.sink
-	if !topic.hasCompressedSource {
-		if _, isCompressed := b.Meta(m, metaCompressed); isCompressed {
-			s.warnOfInflation(r.Topic, s.topics.update(r.Topic, func(t *topicSettings) { t.hasCompressedSource = true }), w.log)
-		}
+	if hasCompressedSource && !topic.hasCompressedSource {
+		s.warnOfInflation(r.Topic, s.topics.update(r.Topic, func(t *topicSettings) { t.hasCompressedSource = true }), w.log)
 	}
 
 	if !s.compressesOversized() || !topic.hasOversized && wireSize(r) <= topic.sendLimit() {

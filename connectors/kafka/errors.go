@@ -115,7 +115,7 @@ var remedies = []connectors.Remedy{
 
 	{Cause: kerr.MessageTooLarge, Class: connectors.ClassData, Hint: sizeHint},
 	{Cause: kerr.RecordListTooLarge, Class: connectors.ClassData, Hint: "the limit is segment.bytes of the topic"},
-	{Cause: kerr.InvalidRecord, Class: connectors.ClassData, Hint: "for example, a compacted topic needs a key"},
+	{Cause: kerr.InvalidRecord, Class: connectors.ClassData, Hint: "for example, a compacted topic needs a key; to copy older records without one, set its cleanup.policy to delete meanwhile"},
 
 	{Cause: kerr.NotEnoughReplicas, Class: connectors.ClassConnection, Hint: "fewer replicas than min.insync.replicas are in sync"},
 	{Cause: kerr.InvalidTimestamp, Class: connectors.ClassConnection, Hint: "compare the clocks of this node and the brokers"},

@@ -8,7 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -31,7 +33,7 @@ func (c *Config) CheckFailBack(spec *route.Spec) *route.ConfigError {
 }
 
 // startAfterCopies returns the offset after the last record that the route's output has too.
-func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (offset int64, err error) {
+func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (int64, error) {
 	spec := r.source.spec
 	if problem := r.source.config.CheckFailBack(spec); problem != nil { // the route was changed since
 		return 0, r.wrapError("find the last copy in", connectors.Permanent(errors.New(problem.Msg), problem.Hint))
@@ -54,10 +56,11 @@ func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (offs
 	}
 	defer output.Close()
 
+	var end endOfCopies
 	originals, err := r.openOriginals(ctx, output)
 	if err == nil {
 		copies := &committedLog{offsetRange: bounds, client: client, topic: r.name, info: r.described, partition: r.partition}
-		offset, err = findEndOfCopies(ctx, copies, originals, output.compacts(ctx, originals.topic))
+		end, err = findEndOfCopies(ctx, copies, originals, output.compacts(ctx, originals.topic))
 	}
 
 	if errors.As(err, &blockedError{}) {
@@ -69,8 +72,13 @@ func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (offs
 		return 0, r.wrapError("find the last copy in", err)
 	}
 
-	r.claim.Log.Info("kafka: the partition starts after its last copy", "offset", offset)
-	return offset, nil
+	r.claim.Log.Info("kafka: the partition starts after its last copy", "offset", end.offset)
+	if end.uncopied > 0 {
+		r.claim.Log.Warn(fmt.Sprintf("kafka: the output's topic %s has %s that the first mirror never copied, so groups that move back skip them (keep that topic: they exist only there)",
+			originals.topic, wording.Count(end.uncopied, "record")), "topic", originals.topic, logging.Surprise)
+	}
+
+	return end.offset, nil
 }
 
 // openOriginals returns the partition of the output that the reader's partition goes to. It is empty if it doesn't exist yet.

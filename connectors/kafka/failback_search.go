@@ -18,29 +18,37 @@ const (
 	enoughAnchors = 1000
 )
 
+// endOfCopies is the result of a search.
+type endOfCopies struct {
+	offset int64
+	// uncopied counts the originals after the last one that has a copy.
+	uncopied int
+}
+
 // findEndOfCopies returns the offset after the last record of copies that came from originals. A faithful copy has no mark, so
 // this compares the ends of both logs, and reads further back until it has enough evidence. The error is a blockedError if
 // the records don't tell.
-func findEndOfCopies(ctx context.Context, copies, originals *committedLog, isCompacted bool) (int64, error) {
+func findEndOfCopies(ctx context.Context, copies, originals *committedLog, isCompacted bool) (end endOfCopies, err error) {
 	if originals.end == 0 || copies.start == copies.end {
-		return copies.start, nil
+		return endOfCopies{offset: copies.start}, nil
 	}
 
 	for depth := int64(firstDepth); ; depth *= 4 {
 		firstOriginal, firstCopy := max(originals.start, originals.end-min(depth, maxOriginals)), max(copies.start, copies.end-depth)
 		aligned := newAlignment(firstOriginal == 0, isCompacted)
 		if err := originals.visitFrom(ctx, firstOriginal, func(r *kgo.Record) { aligned.addOriginal(traceOf(r)) }); err != nil {
-			return 0, err
+			return end, err
 		}
 
 		if err := copies.visitFrom(ctx, firstCopy, func(r *kgo.Record) { aligned.addCandidate(traceOf(r)) }); err != nil {
-			return 0, err
+			return end, err
 		}
 
 		hasAllOriginals := firstOriginal == originals.start || depth >= maxOriginals
 		isExhausted := hasAllOriginals && (firstCopy == copies.start || len(aligned.originals) == 0 && aligned.candidates > 0)
 		if isExhausted || aligned.anchors >= enoughAnchors {
-			return aligned.end(firstCopy)
+			offset, err := aligned.end(firstCopy)
+			return endOfCopies{offset, len(aligned.originals) - aligned.next}, err
 		}
 	}
 }
@@ -74,6 +82,8 @@ type alignment struct {
 	originals            []int64 // their offsets
 	byContent            map[copycheck.Content][]int
 	lastOfKey            map[uint64]int
+	// lastOfPayload is by the hashes of key and value.
+	lastOfPayload map[[2]uint64]int
 
 	candidates int
 	// next is the index after the original of last, which is the last match.
@@ -90,13 +100,14 @@ type alignment struct {
 func newAlignment(isWhole, isCompacted bool) *alignment {
 	return &alignment{
 		isWhole: isWhole, isCompacted: isCompacted, byContent: map[copycheck.Content][]int{}, lastOfKey: map[uint64]int{},
-		stray: noOffset, doubtful: noOffset, skipped: noOffset,
+		lastOfPayload: map[[2]uint64]int{},
+		stray:         noOffset, doubtful: noOffset, skipped: noOffset,
 	}
 }
 
 func (a *alignment) addOriginal(record recordTrace) {
 	a.byContent[record.Content] = append(a.byContent[record.Content], len(a.originals))
-	a.lastOfKey[record.Key] = len(a.originals)
+	a.lastOfKey[record.Key], a.lastOfPayload[[2]uint64{record.Key, record.Value}] = len(a.originals), len(a.originals)
 	a.originals = append(a.originals, record.offset)
 }
 
@@ -128,10 +139,13 @@ func (a *alignment) match(record recordTrace, original int, isUnique bool) {
 	a.last, a.next, a.stray, a.doubtful = record, original+1, noOffset, noOffset
 }
 
-// mayBeCopy reports whether a mirror may have written a record without a match. It may have repeated the record, or
-// compaction may have removed the original.
+// mayBeCopy reports whether a mirror may have written a record without a match. It may have repeated the record or
+// given it another time or header, or compaction may have removed the original.
 func (a *alignment) mayBeCopy(record recordTrace) bool {
+	alike, hasAlike := a.lastOfPayload[[2]uint64{record.Key, record.Value}]
 	switch {
+	case hasAlike && alike >= a.next:
+		return true
 	case a.last.isTransactional && !record.isTransactional:
 		return false
 	case len(a.byContent[record.Content]) > 0:
@@ -161,7 +175,7 @@ func (a *alignment) end(first int64) (int64, error) {
 	case a.skipped != noOffset:
 		return 0, blocked("the other cluster lacks the record at offset %d, which comes before the last copy at offset %d", a.skipped, a.last.offset)
 	case a.doubtful != noOffset:
-		return 0, blocked("the record at offset %d may be new, or a copy that was repeated or whose original was compacted", a.doubtful)
+		return 0, blocked("the record at offset %d may be new, or a copy that was repeated, that got another time or header, or whose original was compacted", a.doubtful)
 	case a.anchors == 0 && (!a.isWhole || first > 0):
 		return 0, blocked("the records up to offset %d repeat each other, so the copies can't be counted", a.last.offset)
 	}

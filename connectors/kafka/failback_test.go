@@ -8,12 +8,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// visitLog reads a log such as "a1 _ B2". Each word is a key and a value, a capital means a transaction, and _ is a hole.
+// visitLog reads a log such as "a1 _ B2". Each word is a key and a value, a capital means a transaction, ' another time, and _ is a hole.
 func visitLog(log string, visit func(recordTrace)) {
 	for offset, word := range strings.Fields(log) {
+		word, isRetimed := strings.CutSuffix(word, "'")
 		if plain := strings.ToLower(word); word != "_" {
 			trace := traceOf(&kgo.Record{Offset: int64(offset), Key: []byte(plain[:1]), Value: []byte(plain[1:]), ProducerID: -1})
-			trace.isTransactional = plain != word
+			if trace.isTransactional = plain != word; isRetimed {
+				trace.Time++
+			}
+
 			visit(trace)
 		}
 	}
@@ -28,6 +32,8 @@ func TestCopiesEndWhereTheRecordsProveIt(t *testing.T) {
 		"new records":               {originals: "a b c", copies: "A B _ C _ x y", want: "4"},
 		"no new records":            {originals: "a b", copies: "a b", want: "2"},
 		"a mirror with lag":         {originals: "a b c d", copies: "A B x", want: "2"},
+		"other times from midway":   {originals: "a b c d", copies: "A B C' D' x", want: "offset 2 may be new"},
+		"an old value again":        {originals: "a b", copies: "A B b'", want: "2"},
 		"a filter":                  {originals: "a b c d", copies: "B D x", want: "2"},
 		"twins are counted":         {originals: "a a a", copies: "A A A a a", want: "3"},
 		"twins after retention":     {originals: "_ a a", copies: "A A x", hasExpired: true, want: "can't be counted"},

@@ -51,8 +51,8 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	}
 
 	b.AddText(propertyPartition, r.placement)
-	if r.marksCompressed && rec.Attrs.CompressionType() != 0 {
-		b.AddMeta(metaCompressed, yes)
+	if !r.hasCompressed && rec.Attrs.CompressionType() != 0 {
+		r.noteCompressed()
 	}
 
 	if r.settings.text != "" {
@@ -80,6 +80,7 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 // Their topics must have been looked up.
 func (w *writer) setProperties(b *message.Batch, first int) {
 	w.hasCopiedTimes = false
+	_, hasCompressed := compressedRuns.Load(w.runKey)
 	for k := range w.records {
 		r, m := &w.records[k], first+k
 		if isRefused(r) {
@@ -90,7 +91,7 @@ func (w *writer) setProperties(b *message.Batch, first int) {
 		topic := w.sink.topics.get(r.Topic)
 		partition, partitions, isFromKafka := sourcePartition(b, m)
 		if isFromKafka {
-			w.noteCompression(r, &topic, b, m)
+			w.noteCompression(r, &topic, hasCompressed)
 		}
 
 		millis, hasTime := faithful.Number(b, m, faithful.Timestamp)

@@ -27,6 +27,10 @@ const (
 	transactionPatience = 90 * time.Second
 )
 
+// recopyAdvice spares the other topics, whose groups may have moved already.
+const recopyAdvice = "copy only this topic again, if no group or producer has moved to it: pause the route, delete the topic in the target, " +
+	"and run mqbctl checkpoint reset with --partition for each of its partitions"
+
 // blockedError is a reason against a move that waiting doesn't remove.
 type blockedError struct{ error }
 
@@ -276,6 +280,6 @@ func (m mirroredLog) translate(ctx context.Context, offset, tail int64) (int64, 
 		return 0, foreignAt(before.offset)
 	default:
 		return 0, blocked("the target lacks the record at offset %d, which the mirror has skipped or the target has deleted "+
-			"(let the group read on in the source, or copy again with mqbctl checkpoint reset)", missing)
+			"(let the group read on in the source, or "+recopyAdvice+")", missing)
 	}
 }

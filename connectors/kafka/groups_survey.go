@@ -338,7 +338,7 @@ func (s *survey) openLog(place *groupPlace) (log mirroredLog, err error) {
 	case sourceErr != nil || targetErr != nil:
 		return log, cmp.Or(sourceErr, targetErr)
 	case !isSameTopic(at.topic, source.id), log.target.stretch.Target != "" && log.target.stretch.Target != target.id.String():
-		return log, blocked("one of the topics was deleted and created again (copy again with mqbctl checkpoint reset)")
+		return log, blocked("one of the topics was deleted and created again (" + recopyAdvice + ")")
 	}
 
 	return log, nil

@@ -98,13 +98,13 @@ func (m mirroredLog) findStretchStart(ctx context.Context) (int64, error) {
 	}
 
 	// The stretch hasn't begun, or an earlier release has begun it.
-	offset, err := findEndOfCopies(ctx, target, m.source, false)
+	end, err := findEndOfCopies(ctx, target, m.source, false)
 	if errors.As(err, &blockedError{}) {
 		return 0, blocked("mqb can't tell the copies in the target from the records of other producers: %v "+
 			"(let the route copy a new record and the group read it, or set the group's offsets with kafka-consumer-groups.sh)", err)
 	}
 
-	return offset, err
+	return end.offset, err
 }
 
 // checkFrom reads to the end of the log. It fails at a foreign record before tail, and at one after it that repeats the source.

@@ -91,10 +91,10 @@ func (r *reader) findStart(ctx context.Context) error {
 		}
 	}
 
+	r.checkTombstones(ctx, from, log)
 	r.topic, r.next, r.epoch = topic.id, from.offset, from.epoch
 	r.place = &positions{topic: topic.id, epoch: from.epoch}
 	r.placement, r.losses = fmt.Sprintf("%d/%d", r.partition, len(topic.leaders)), faithful.NewLosses(r.claim)
-	r.marksCompressed = len(kafkaOutputs(r.claim.Spec)) > 0
 	r.end.Store(log.end)
 	r.read.Store(from.offset)
 	r.fetch = fetchState{leader: topic.leaders[r.partition], offset: from.offset, readable: log.end, maxBytes: firstFetchBytes, cost: fetchCost}
@@ -160,7 +160,7 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 
 		if ok {
 			start.offset, start.epoch = offset, committed.epoch
-			r.warnOfGroupStart(offset, log)
+			r.warnOfGroupStart(ctx, offset, log)
 		}
 	}
 

@@ -78,8 +78,8 @@ type reader struct {
 	placement string // the value of propertyPartition
 	settings  storedSettings
 	losses    *faithful.Losses
-	// marksCompressed means that an output needs metaCompressed.
-	marksCompressed bool
+	// hasCompressed means that the run is in compressedRuns.
+	hasCompressed bool
 	// ownBytes is about what appendMetadata and appendProperties add to a message.
 	ownBytes int64
 

@@ -35,7 +35,8 @@ type writer struct {
 	// copied is nil unless the run is a faithful copy of a Kafka partition.
 	copied *copiedPartition
 	// run ends with the run. With transactions, the life of the sender is longer.
-	run context.Context
+	run    context.Context
+	runKey any
 
 	splitter batches.Splitter
 
@@ -58,7 +59,7 @@ func newWriterOf(through *sender, claim connectors.Claim) *writer {
 		metadata: through.sink.headers.NewMetadata(claim.Identity()),
 		losses:   faithful.NewLosses(claim, keptProperties...),
 		names:    map[string]string{}, notedShapes: map[string]notedShape{},
-		copied: newCopiedPartition(through.sink, claim), run: through.life,
+		copied: newCopiedPartition(through.sink, claim), run: through.life, runKey: runKey(claim),
 	}
 	w.forgetTopics()
 	return w

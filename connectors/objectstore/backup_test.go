@@ -116,3 +116,16 @@ func TestTheHistoryOfABackupHasTheSettingsOfAllParts(t *testing.T) {
 		t.Errorf("%s keeps most, and %s is the newest: %v", most.Encode(), newest.Encode(), err)
 	}
 }
+
+func TestAnEmptiedBackupSaysThatItLacksItsBeginning(t *testing.T) {
+	t.Parallel()
+	r := newBackupRig(t, "")
+	r.write(0, 9)
+	for folder, isLacking := range map[string]bool{"nothing": false, "_mqb-manifests": false, "": true} {
+		r.log.Reset()
+		check(t, os.RemoveAll(filepath.Join(r.dir, folder)))
+		if r.write(int64(10*r.epoch), int64(10*r.epoch+9)); strings.Contains(r.log.String(), "lacks its beginning") != isLacking {
+			t.Errorf("without %q: %s", folder, &r.log)
+		}
+	}
+}

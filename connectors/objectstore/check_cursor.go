@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path"
 	"time"
 
@@ -172,16 +171,8 @@ func (c *partCursor) compareChecksum(ctx context.Context) error {
 		return err
 	}
 
-	if checksum.size < part.Size { // a decoder may stop before the last bytes
-		body, err := c.reader.store.download(ctx, part, blob.Range{Offset: checksum.size})
-		if err != nil {
-			return err
-		}
-		defer body.Close()
-
-		if _, err := io.Copy(checksum, body); err != nil {
-			return err
-		}
+	if err := checksum.addRest(ctx, c.reader.store, part); err != nil { // a decoder may stop before the last bytes
+		return err
 	}
 
 	if checksum.String() != stored[metaChecksum] {

@@ -203,7 +203,8 @@ func (l *checkedLog) checkRanges() (findings []copycheck.Finding) {
 			excused = append(excused, connectors.Range{First: before.Last + 1, Last: hole.Last})
 		default:
 			findings = append(findings, l.finding(copycheck.KindMissingPart, hole.First,
-				fmt.Sprintf("the backup lacks the offsets %d to %d, which follow %s", hole.First, hole.Last, l.urlOf(previous)), missingAdvice(l.id.String(), hole)))
+				fmt.Sprintf("the backup lacks the offsets %d to %d, which follow %s, so a restore stops there", hole.First, hole.Last, l.urlOf(previous)),
+				missingAdvice(l.id.String(), hole)+"; nothing is lost if a comparison with the source names no missing record, since earlier releases left such holes for aborted transactions"))
 		}
 
 		if empty = empty[:0]; !hasPrevious || span.Last > before.Last {

@@ -34,6 +34,7 @@ type backupRig struct {
 	partition          int
 	promised           []checkpoint.Intent
 	epoch              uint64
+	log                strings.Builder
 }
 
 func newBackupRig(t *testing.T, keys string) *backupRig {
@@ -64,7 +65,7 @@ func (r *backupRig) stage(first, last int64) connectors.PartWriter {
 	r.epoch++
 	partition := connectors.Partition{ID: fmt.Sprint("t-", r.partition), PartSource: "t", PartNumber: r.partition}
 	writer := must(must(r.sink.Prepare(r.Context(), partition)).Open(r.Context(), connectors.Claim{
-		Route: "r", RouteUID: "u", Series: "s", Leg: connectors.LegOut, Partition: partition, Epoch: r.epoch, Spec: r.spec, Log: slog.New(slog.DiscardHandler),
+		Route: "r", RouteUID: "u", Series: "s", Leg: connectors.LegOut, Partition: partition, Epoch: r.epoch, Spec: r.spec, Log: slog.New(slog.NewTextHandler(&r.log, nil)),
 		Record: checkpoint.Record{Position: positionAt(first), Source: r.identity, Intents: r.promised}, Gate: func() error { return nil },
 	})).(connectors.PartWriter)
 	r.Cleanup(func() { _ = writer.Close() })

@@ -1,7 +1,11 @@
 package objectstore
 
 import (
+	"context"
 	"fmt"
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/logging"
 	"hash/crc32"
 	"io"
 	"path"
@@ -45,4 +49,46 @@ func (d *summedDownload) Read(p []byte) (int, error) {
 
 	d.offset += int64(n)
 	return n, err
+}
+
+// checkPlainPart reads a part once before a restore does, so that no damaged record is written. Compression and
+// encryption have their own checks, and a part without a checksum passes.
+func (r *reader) checkPlainPart(ctx context.Context, part blob.Object) error {
+	if extension := path.Ext(part.Key); extension != contentExtension(part.Key) {
+		return nil
+	}
+
+	stored, err := r.store.metadata(ctx, part.Key)
+	if err != nil || stored[metaChecksum] == "" {
+		return nil //nolint:nilerr // the download reports a failure of the store
+	}
+
+	checksum := newPartChecksum(part.Key)
+	if err := checksum.addRest(ctx, r.store, part); err != nil || checksum.String() == stored[metaChecksum] {
+		return err
+	}
+
+	damage := fmt.Errorf("%s is damaged: it doesn't match the checksum that was stored with it", r.source.selection.urlOf(part.Key))
+	if r.source.config.OnDecodeError == "skip" {
+		r.claim.Log.Warn(damage.Error()+", and is restored as it is (on_decode_error: skip)", logging.Loss)
+		return nil
+	}
+
+	return connectors.Permanent(damage, "replace it with a good copy, or set on_decode_error: skip to restore what it has")
+}
+
+// addRest downloads the bytes of a part that the checksum lacks.
+func (c *partChecksum) addRest(ctx context.Context, store objectStore, part blob.Object) error {
+	if c.size >= part.Size {
+		return nil
+	}
+
+	body, err := store.download(ctx, part, blob.Range{Offset: c.size})
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+
+	_, err = io.Copy(c, body)
+	return err
 }

@@ -2,6 +2,7 @@ package objectstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"regexp"
@@ -83,6 +84,10 @@ func (r *reader) continueLog(ctx context.Context) error {
 	}
 
 	if err := r.checkSuccessor(empty, rest[0]); err != nil {
+		return err
+	}
+
+	if err := r.checkPlainPart(ctx, rest[0]); err != nil && !errors.Is(err, blob.ErrChanged) { // the download notices a change too
 		return err
 	}
 

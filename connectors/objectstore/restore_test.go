@@ -153,8 +153,8 @@ func TestRestoreByTimeIsARangeOfTheLog(t *testing.T) {
 }
 
 func TestThePatternOfATopicHasAllItsVersions(t *testing.T) {
-	selected := must(parseSelection("s3://b/shop/**/part-shop.orders{-0,~v}*?region=x"))
-	for log, want := range map[string]bool{"shop.orders-0000000001": true, "shop.orders~v2-0000000001": true, "shop.orders2-0000000001": false} {
+	selected := must(parseSelection("s3://b/shop/**/part-shop.orders{-00000,~v}*?region=x"))
+	for log, want := range map[string]bool{"shop.orders-0000000001": true, "shop.orders~v2-0000000001": true, "shop.orders2-0000000001": false, "shop.orders-01-0000000001": false} {
 		if selected.matches("shop/2026/"+partOf(log, 0, 1)) != want {
 			t.Errorf("%s is not matched as it should be", log)
 		}

@@ -56,5 +56,5 @@ func (r *reader) warnOfVersions(listed *backupListing, chosen topicVersion) {
 
 // patternOf returns the URL of the parts of one version, without parameters.
 func (s *source) patternOf(topic topicVersion) string {
-	return s.selection.urlOf(s.selection.folder + "**/part-" + topic.String() + "-0*")
+	return s.selection.urlOf(s.selection.folder + "**/part-" + topic.String() + "-00000*")
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// OpenHistory is called by a Kafka output that restores this input.
+// OpenHistory is called by the Kafka endpoint on the other side of a backup or a restore.
 func (c *Config) OpenHistory(spec *route.Spec) backup.History {
 	s := makeSource(c, spec)
 	s.selection, _ = parseSelection(c.URL) // the input reports the error
@@ -42,6 +42,13 @@ type settingsSample struct {
 
 // Close implements backup.History.
 func (h *settingsHistory) Close() error { return h.source.Close() }
+
+// IsEmpty implements backup.History.
+func (h *settingsHistory) IsEmpty(ctx context.Context) bool {
+	store, err := h.source.store.Get(ctx)
+	folder := h.source.selection.folder
+	return err == nil && hasNoParts(folder, func(token string) (blob.Page, error) { return store.listPage(ctx, folder, token, blob.PageSize) })
+}
 
 // Settings implements backup.History.
 func (h *settingsHistory) Settings(ctx context.Context, topic string) (most, newest kafkatopic.Settings, err error) {

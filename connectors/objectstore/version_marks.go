@@ -4,15 +4,19 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/logging"
 )
 
 // marksFolder has a folder for each topic. The empty objects there say which topicVersion a topic id has.
@@ -44,8 +48,38 @@ func (b *partBucket) nameAfterVersion(ctx context.Context, claim *connectors.Cla
 		return err
 	}
 
+	list := func(token string) (blob.Page, error) {
+		return b.store.List(ctx, blob.Query{Prefix: b.prefix, Token: token, Limit: blob.PageSize})
+	}
+
+	// Earlier releases wrote no marks, so only the parts tell.
+	if b.mark.written == "" && !claim.Record.Position.IsZero() && !claim.Record.WasSet && claim.Log != nil && hasNoParts(b.prefix, list) {
+		claim.Log.Warn(fmt.Sprintf("the backup lacks its beginning: the route has a position, but %s has no parts, so it was emptied or the url has changed "+
+			"(to back up all records again, stop the route, empty the prefix and run mqbctl checkpoint reset %s; after mqbctl run, add --data-dir)", b, claim.Route),
+			"topic", b.mark.topic, logging.Surprise)
+	}
+
 	claim.Partition.PartSource = b.mark.String()
 	return b.renewMark(ctx)
+}
+
+// hasNoParts lists a prefix up to the first object that isn't one of mqb's own notes. It is false if that fails.
+func hasNoParts(prefix string, list func(token string) (blob.Page, error)) bool {
+	isPart := func(object blob.Object) bool {
+		name := "/" + strings.TrimPrefix(object.Key, prefix)
+		return !strings.Contains(name, "/"+parts.ManifestStem) && !strings.Contains(name, "/.")
+	}
+
+	for token := ""; ; {
+		page, err := list(token)
+		if err != nil || slices.ContainsFunc(page.Objects, isPart) {
+			return false
+		}
+
+		if token = page.Next; token == "" {
+			return true
+		}
+	}
 }
 
 // findVersion returns the mark of a topic with this identity, or nil if that isn't one of Kafka. Only another id in

@@ -66,7 +66,9 @@ type keyPass struct {
 
 	last        Record // of the source
 	sourceBytes int64
+	// hasCaughtUp means that the target has the last record, at the offset lastCopy.
 	hasCaughtUp bool
+	lastCopy    int64
 }
 
 // keyTally sums up the passes of a partition.
@@ -97,13 +99,21 @@ func (p *partition) compareByKey(ctx context.Context) {
 	defer p.tables.Unlock()
 
 	var tally keyTally
+	var sourceBytes int64
 	keys := map[uint64]keyState{}
 	for groups := []keyGroup{{}}; len(groups) > 0 && p.err() == nil; tally.groups++ {
 		clear(keys)
 		pass := keyPass{partition: p, group: groups[0], keys: keys}
 		pass.read(ctx)
 		pass.judge(&tally)
-		groups = append(groups[1:], pass.others...)
+		groups, sourceBytes = append(groups[1:], pass.others...), pass.sourceBytes
+	}
+
+	// Only a target that has compacted for the same reason as the source may lack a replaced record.
+	if tally.first == nil && !p.hasCompactedCopy() {
+		if lacking := p.findLacking(ctx, sourceBytes); lacking != nil && !p.hasCompactedCopy() {
+			tally.first = new(p.missing(*lacking))
+		}
 	}
 
 	if p.records = tally.equal; tally.first != nil {
@@ -114,6 +124,26 @@ func (p *partition) compareByKey(ctx context.Context) {
 
 	p.noteForeign(tally.foreign)
 	p.noteCompaction(tally.busy, tally.groups)
+}
+
+// findLacking returns the first record of the source that doesn't follow its predecessors in the target, or nil.
+func (p *partition) findLacking(ctx context.Context, sourceBytes int64) (lacking *Record) {
+	copies, isInHead := p.target.open(p.target.start), true
+	defer copies.close()
+
+	p.source.each(ctx, p.source.start, func(original Record) {
+		sourceBytes -= int64(original.StoredBytes)
+		isInHead = isInHead && (p.mayHaveExpired(original) || p.deletesBySize() && p.isBeyondSize(sourceBytes))
+		for !isInHead && lacking == nil {
+			if copied, ok := copies.next(ctx); !ok {
+				lacking = new(original)
+			} else if copied.Content == original.Content {
+				return
+			}
+		}
+	})
+
+	return lacking
 }
 
 // stateOf returns false if the key belongs to another pass. A record without a key has no successor, so it stands for itself.
@@ -161,7 +191,10 @@ func (k *keyPass) read(ctx context.Context) {
 	k.hasCaughtUp = k.last.Offset < 0
 	for copies.hasMoreInBounds(ctx) || !k.hasCaughtUp && (len(copies.peek(ctx, 1)) > 0 || k.awaitCopies(ctx, copies)) {
 		record, _ := copies.next(ctx)
-		k.hasCaughtUp = k.hasCaughtUp || record.Content == k.last.Content
+		if !k.hasCaughtUp && record.Content == k.last.Content {
+			k.hasCaughtUp, k.lastCopy = true, record.Offset
+		}
+
 		k.addCopy(record)
 	}
 
@@ -205,16 +238,16 @@ func (k *keyPass) addCopy(record Record) {
 // offsetPair has the places of a record and its copy.
 type offsetPair struct{ source, target int64 }
 
-// checkOrder returns the first record that both sides have, and how far the route has come in the source.
-func (k *keyPass) checkOrder(tally *keyTally) (first offsetPair, reached int64) {
+// checkOrder returns the first record that both sides have, and how far the route has come on each side.
+func (k *keyPass) checkOrder(tally *keyTally) (first, reached offsetPair) {
 	var pairs []offsetPair
-	if reached = -1; k.hasCaughtUp {
-		reached = k.last.Offset
+	if reached = (offsetPair{-1, -1}); k.hasCaughtUp {
+		reached = offsetPair{k.last.Offset, k.lastCopy}
 	}
 
 	for _, state := range k.keys {
 		if state.is(keyEqual) {
-			reached = max(reached, state.sourceOffset)
+			reached = offsetPair{max(reached.source, state.sourceOffset), max(reached.target, state.targetOffset)}
 		}
 
 		if state.is(keyEqual) && !state.is(keyBusy) {
@@ -244,14 +277,16 @@ func (k *keyPass) judge(tally *keyTally) {
 		inSource := state.sourceOffset >= 0 && !state.is(deletedInSource)
 		inTarget := state.targetOffset >= 0 && !state.is(deletedInTarget)
 		mayBeDeleted := k.target.start > 0 && state.sourceOffset < first.source && (state.is(keyExpired) || k.isBeyondSize(k.sourceBytes-state.bytesUpTo))
+		// Before the last copy, a record of another producer looks like an outdated copy.
+		isAfterCopies := k.options.HasMoved && state.targetOffset > reached.target
 
 		switch {
 		case state.is(keyEqual):
 			tally.equal++
 		case !inSource && !inTarget, state.is(keyless) && (k.mayCompact || !inSource): // compaction removes records without a key
-		case state.sourceOffset < 0 && state.is(keyBusy), state.is(keyBusy) && state.sourceOffset <= reached:
+		case state.sourceOffset < 0 && state.is(keyBusy), state.is(keyBusy) && state.sourceOffset <= reached.source:
 			tally.busy++
-		case state.sourceOffset < 0 && k.options.HasMoved:
+		case state.sourceOffset < 0 && isAfterCopies:
 			tally.foreign++
 		case state.sourceOffset < 0 && state.targetOffset < first.target && tally.older < k.source.start:
 			tally.older++
@@ -259,9 +294,9 @@ func (k *keyPass) judge(tally *keyTally) {
 			tally.differs(k.undeleted(copied))
 		case state.targetOffset < 0 && mayBeDeleted:
 			tally.lacking++
-		case k.options.HasMoved && k.target.hasHole && state.targetOffset > first.target:
-			tally.busy++ // another producer may have replaced the copy
-		case state.sourceOffset > reached:
+		case isAfterCopies && k.hasCompactedCopy() && state.sourceOffset <= reached.source:
+			tally.busy++ // another producer has replaced the copy
+		case state.sourceOffset > reached.source:
 			tally.differs(k.behind(original))
 		case state.targetOffset < 0:
 			tally.differs(k.missing(original))

@@ -103,13 +103,17 @@ func TestTheFirstDifferenceIsNamed(t *testing.T) {
 		"trimmed and compacted":      {source: "o=1@old k=1 l=1 k=2", target: "- _ l=1 k=2", settings: both, skipped: "1 record at the start of the source"},
 		"once compacted, no key now": {source: "_ k=2 a b", target: "k=1 k=2 b", want: "missing 2"},
 
-		"moved":                 {source: "a b", target: "x a y b z", hasMoved: true, skipped: "2 records of other producers"},
-		"moved and missing":     {source: "a b c", target: "a x c", hasMoved: true, want: "missing 1"},
-		"moved and behind":      {source: "a b c", target: "a x y", hasMoved: true, want: "behind 1"},
-		"moved and repeated":    {source: "a b", target: "a b x b", hasMoved: true, want: "repeated >3"},
-		"moved and replayed":    {source: many(0, far), target: many(0, far) + many(0, far), hasMoved: true, want: "repeated >"},
-		"moved and overwritten": {source: "l=1 k=1 m=1", target: "l=1 _ m=1 k=9 n=1", settings: compacted, hasMoved: true, skipped: "1 key"},
-		"moved, key is missing": {source: "l=1 _ k=1 m=1", target: "l=1 m=0 m=1 n=1", settings: compacted, hasMoved: true, want: "missing 2"},
+		"moved":                         {source: "a b", target: "x a y b z", hasMoved: true, skipped: "2 records of other producers"},
+		"moved and missing":             {source: "a b c", target: "a x c", hasMoved: true, want: "missing 1"},
+		"moved and behind":              {source: "a b c", target: "a x y", hasMoved: true, want: "behind 1"},
+		"moved and repeated":            {source: "a b", target: "a b x b", hasMoved: true, want: "repeated >3"},
+		"moved and replayed":            {source: many(0, far), target: many(0, far) + many(0, far), hasMoved: true, want: "repeated >"},
+		"moved and overwritten":         {source: "l=1 k=1 m=1", target: "l=1 _ m=1 k=9 n=1", settings: compacted, hasMoved: true, skipped: "1 key"},
+		"moved, and stopped early":      {source: "l=1 _ _ m=1 k=2", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "behind 4"},
+		"moved, and missed a tombstone": {source: "l=1 _ _ m=1", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "extra >2"},
+		"once compacted, copy still is": {source: "_ k=2 k=3 k=4", target: "_ _ _ k=4", want: "missing 1"},
+		"compacted, and a copy is lost": {source: "_ k=2 k=3", target: "k=1 k=3", settings: compacted, want: "missing 1"},
+		"moved, key is missing":         {source: "l=1 _ k=1 m=1", target: "l=1 m=0 m=1 n=1", settings: compacted, hasMoved: true, want: "missing 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			report := compareLogs(t, logOf(c.source), logOf(c.target), c.settings, Options{HasMoved: c.hasMoved})
@@ -313,6 +317,7 @@ func TestTopicsAndSettingsAreCompared(t *testing.T) {
 		{&testSide{logs: logs("", "", "a"), settings: kafkatopic.Usual}, "topic", ""},
 		{&testSide{logs: logs("x", "", ""), settings: kafkatopic.Usual}, "topic, changed 0>0", ""},
 		{&testSide{logs: logs("a", ""), settings: kafkatopic.Settings{kafkatopic.RetentionTime: "5", kafkatopic.RetentionBytes: "5"}}, "setting, setting", ""},
+		{&testSide{logs: logs("a", ""), settings: kafkatopic.Settings{kafkatopic.TimestampType: "LogAppendTime"}}, "setting", ""},
 		{&testSide{logs: logs("a", "")}, "", "the settings, which can't be read"},
 		{&testSide{logs: logs("a"), isBackup: true}, "", ""},
 		{&testSide{isBackup: true}, "behind 0", ""},

@@ -10,12 +10,13 @@ import (
 
 // reporter makes the findings of a partition.
 type reporter struct {
-	topic           string
-	number          int32
-	sourceLog       Log
-	targetLog       Log
-	recopy, catchUp string // advice
-	mayHaveMoved    bool
+	topic     string
+	number    int32
+	sourceLog Log
+	targetLog Log
+	// These are advice. keepBoth is for a target that has records of its own, which recopy would delete.
+	recopy, keepBoth, catchUp string
+	mayHaveMoved              bool
 }
 
 func (w *reporter) finding(kind Kind, source, target *Record, advice, format string, args ...any) Finding {
@@ -48,7 +49,7 @@ func (w *reporter) missingHead(original Record) Finding {
 }
 
 func (w *reporter) behind(original Record) Finding {
-	return w.finding(KindBehind, &original, nil, w.catchUp, "the target lacks the records from %s on", w.inSource(original))
+	return w.finding(KindBehind, &original, nil, w.catchUp+". If it has no lag, "+w.keepBoth, "the target lacks the records from %s on", w.inSource(original))
 }
 
 func (w *reporter) endsOtherwise(original Record) Finding {
@@ -64,15 +65,15 @@ func (w *reporter) orMoved(advice string) string {
 }
 
 func (w *reporter) extra(copied Record) Finding {
-	return w.finding(KindExtra, nil, &copied, w.orMoved(w.recopy), "the source doesn't have the record at %s", w.inTarget(copied))
+	return w.finding(KindExtra, nil, &copied, w.orMoved(w.keepBoth), "the source doesn't have the record at %s", w.inTarget(copied))
 }
 
 func (w *reporter) undeleted(copied Record) Finding {
-	return w.finding(KindExtra, nil, &copied, w.orMoved(w.recopy), "the source doesn't have the key at %s, or has deleted it", w.inTarget(copied))
+	return w.finding(KindExtra, nil, &copied, w.orMoved(w.keepBoth), "the source doesn't have the key at %s, or has deleted it", w.inTarget(copied))
 }
 
 func (w *reporter) foreignHead(copied Record) Finding {
-	return w.finding(KindExtra, nil, &copied, w.recopy,
+	return w.finding(KindExtra, nil, &copied, w.orMoved(w.keepBoth),
 		"the records from %s on aren't copies of this topic: they are from another producer, or from an earlier topic of this name", w.inTarget(copied))
 }
 
@@ -81,12 +82,12 @@ func (w *reporter) repeated(copied Record) Finding {
 }
 
 func (w *reporter) changed(original, copied Record) Finding {
-	return w.finding(KindChanged, &original, &copied, w.recopy, "the record at %s differs from the one at %s in its %s",
+	return w.finding(KindChanged, &original, &copied, w.keepBoth, "the record at %s differs from the one at %s in its %s",
 		w.inTarget(copied), w.inSource(original), strings.Join(original.differencesFrom(copied.Content), ", "))
 }
 
 func (w *reporter) outdated(original, copied Record) Finding {
-	return w.finding(KindChanged, &original, &copied, w.orMoved(w.recopy), "the last record of a key is at %s, and differs from the one at %s", w.inTarget(copied), w.inSource(original))
+	return w.finding(KindChanged, &original, &copied, w.orMoved(w.keepBoth), "the last record of a key is at %s, and differs from the one at %s", w.inTarget(copied), w.inSource(original))
 }
 
 func (w *reporter) misordered(original, copied Record) Finding {
@@ -119,7 +120,7 @@ func (p *partition) noteForeign(count int64) {
 }
 
 func (p *partition) noteCompaction(busy int64, groups int) {
-	p.add(p.finding(KindSkipped, nil, nil, "", "all but the last record of each key, since compaction has removed some"))
+	p.add(p.finding(KindSkipped, nil, nil, "", "records that compaction has removed on one side; the last record of each key was compared"))
 	p.note(busy, "key", "%s with a newer record on one side")
 	if groups > 1 {
 		p.add(p.finding(KindSkipped, nil, nil, "verify from a file with more --memory", "the order between %d groups of keys, which don't fit into memory together", groups))

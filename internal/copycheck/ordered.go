@@ -28,8 +28,9 @@ type orderedPass struct {
 
 	equal int64
 	// foreign counts the records of producers that have moved, which neighbors tells from copies.
-	foreign   int64
-	neighbors neighborhood
+	foreign        int64
+	neighbors      neighborhood
+	foreignBetween bool
 }
 
 // span is a number of records in a row.
@@ -55,7 +56,9 @@ func (p *partition) compareInOrder(ctx context.Context) (isDecided bool) {
 	pass.copies.close()
 
 	difference, hasHeadDifference := pass.judgeHeads()
-	if (first != nil || hasHeadDifference) && p.isCompacted() {
+	// A record between copies may be from another producer, or have a key whose tombstone the route has missed.
+	isDoubtful := p.source.hasHole && (pass.foreignBetween || pass.older.count > p.source.start)
+	if (first != nil || hasHeadDifference || isDoubtful) && p.isCompacted() {
 		return false
 	}
 
@@ -138,6 +141,7 @@ func (o *orderedPass) skipEqual(originals, copies []Record) {
 
 	if o.options.HasMoved {
 		o.neighbors.pass(originals[:n])
+		o.foreignBetween = o.foreign > 0
 	}
 
 	o.noteProgress(copies[n-1])

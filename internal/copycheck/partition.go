@@ -42,7 +42,9 @@ func (p *partition) add(finding Finding) { p.findings = append(p.findings, findi
 func (p *partition) err() error { return cmp.Or(p.source.err, p.target.err) }
 
 // isCompacted reports whether compaction may explain a difference.
-func (p *partition) isCompacted() bool { return p.source.hasHole || p.target.hasHole && p.mayCompact }
+func (p *partition) isCompacted() bool { return p.source.hasHole || p.hasCompactedCopy() }
+
+func (p *partition) hasCompactedCopy() bool { return p.target.hasHole && p.mayCompact }
 
 // noteProgress extends the patience if the route has written this copy during the check.
 func (p *partition) noteProgress(copied Record) {

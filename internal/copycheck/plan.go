@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -55,17 +56,24 @@ func (p *plan) catchUpAdvice() string {
 	return fmt.Sprintf("let the route run until it has no lag, and verify again; mqbctl leases %s shows why it stops", p.options.Route)
 }
 
-func (p *plan) recopyAdvice(target Topic) string {
+func (p *plan) keepBothAdvice() string {
 	switch {
 	case p.target.IsBackup:
-		return "keep the source, and make a new backup with another prefix and another route"
+		return "keep the source, and make a new backup with another prefix, another route and another group_id"
 	case p.source.IsBackup:
-		return "keep the backup, and restore it into a new topic that has enough retention"
-	case p.options.HasMoved:
-		return "keep the source, and copy it into another topic: this one has records of other producers"
+		return "keep the backup, and let a new route restore it into a new topic that has enough retention"
 	}
 
-	return fmt.Sprintf("keep the source; if it has all records that you need, copy the topic again: pause the route, delete %s in the target, run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", target.Name, p.options.Route)
+	return "keep both sides, and let a new route with another group_id copy the source into a new topic"
+}
+
+func (p *plan) recopyAdvice(target Topic) string {
+	if p.target.IsBackup || p.source.IsBackup || p.options.HasMoved {
+		return p.keepBothAdvice()
+	}
+
+	return fmt.Sprintf("%s. If the target has no records of its own or older ones that you need, you can replace it instead: pause the route, delete %s in the target, "+
+		"run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", p.keepBothAdvice(), target.Name, p.options.Route)
 }
 
 func (p *plan) addTopic(name string, source Topic) {
@@ -92,6 +100,8 @@ func (p *plan) addTopic(name string, source Topic) {
 		next.retention, next.mayCompact = source.Settings, source.Settings.Compacts()
 		if p.source.IsBackup {
 			next.mayCompact = target.Settings.Compacts()
+		} else if p.target.IsBackup {
+			next.retention = nil // a backup should outlast its source
 		}
 	}
 }
@@ -123,6 +133,10 @@ func hasRecordsBeyond(target, source Topic) bool {
 }
 
 func (p *plan) compareSettings(name string, source, target Topic) {
+	if target.Settings[kafkatopic.TimestampType] == "LogAppendTime" {
+		p.add(KindSetting, name, "a copy needs CreateTime to keep its times", "the target gives each record a new time: %s is LogAppendTime", kafkatopic.TimestampType)
+	}
+
 	switch {
 	case p.source.IsBackup:
 		p.add(KindSkipped, name, "", "the settings, since the input is a backup")
@@ -150,7 +164,7 @@ func (p *plan) addPartition(name string, number int32, source, target Topic) *pa
 	}
 	next.reporter = reporter{
 		topic: name, number: number, sourceLog: next.source.Log, targetLog: next.target.Log,
-		recopy: p.recopyAdvice(target), catchUp: p.catchUpAdvice(), mayHaveMoved: !p.options.HasMoved && !p.target.IsBackup,
+		recopy: p.recopyAdvice(target), keepBoth: p.keepBothAdvice(), catchUp: p.catchUpAdvice(), mayHaveMoved: !p.options.HasMoved && !p.target.IsBackup,
 	}
 
 	if p.target.IsBackup {

@@ -29,8 +29,12 @@ func (c Settings) ForCopy(defaults Settings, isExact bool) Settings {
 			value = strconv.Itoa(longestTime)
 		}
 
-		keepsMore := (Settings{name: value}).Amount(name) > defaults.Amount(name) || name == Compression && value != AsProduced
-		if ok && name != MaxTimeAhead && (isExact || keepsMore) {
+		isWanted := isExact || (Settings{name: value}).Amount(name) > defaults.Amount(name)
+		if name == Compression { // mqb writes uncompressed by default, so the copy needs the codec of its cluster if it gets none
+			isWanted = c.Compresses(false)
+		}
+
+		if ok && name != MaxTimeAhead && isWanted {
 			wanted[name] = value
 		}
 	}

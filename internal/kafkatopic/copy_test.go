@@ -92,3 +92,13 @@ func TestAFailBackGetsNoWarningForTheLimitThatTheMirrorHasLifted(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestACopyGetsOnlyACompressionThatCompresses(t *testing.T) {
+	for source, want := range map[string]string{"producer": "", "uncompressed": "", "none": "", "gzip": "gzip"} {
+		for _, isExact := range []bool{false, true} {
+			if got := with(Settings{Compression: source}).ForCopy(with(Settings{Compression: "zstd"}), isExact)[Compression]; got != want {
+				t.Errorf("a copy of %s gets %q", source, got)
+			}
+		}
+	}
+}

@@ -31,6 +31,8 @@ type History interface {
 	// Settings returns the values that keep most, and the newest ones. Both are nil if it finds none. If ctx
 	// ends first, the next call continues the search.
 	Settings(ctx context.Context, topic string) (most, newest kafkatopic.Settings, err error)
+	// IsEmpty reports whether the backup is known to have no objects with records.
+	IsEmpty(ctx context.Context) bool
 }
 
 // KafkaContent hashes the record that a restore makes of message m.

@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -121,8 +123,15 @@ func TestABackupAndItsRestoreAreProvedFromAFile(t *testing.T) {
 	expectCtl(t, 1, []string{"verify", orphan, "--backup-only", "-o", "json"}, `"kind": "missing_part"`)
 	expectCtl(t, 1, []string{"verify", backup}, "the target lacks the record at offset 10 of the source")
 
-	// Only the parts of an earlier topic are checked, and they don't count as equal records.
+	// A changed value leaves valid lines, so only the checksum shows it.
 	fleettest.Must(t, os.Rename(filepath.Join(dir, "part"), parts[1]))
+	good, err := os.ReadFile(parts[1])
+	fleettest.Must(t, errors.Join(err, os.WriteFile(parts[1], bytes.Replace(good, []byte(`"payload":"`), []byte(`"payload":"x`), 1), 0o600)))
+	expectCtl(t, 1, []string{"verify", orphan, "--backup-only"}, "doesn't match the checksum")
+	expectCtl(t, 1, []string{"run", restore, "--data-dir", filepath.Join(dir, "again")}, "doesn't match the checksum")
+	fleettest.Must(t, os.WriteFile(parts[1], good, 0o600))
+
+	// Only the parts of an earlier topic are checked, and they don't count as equal records.
 	for _, name := range []string{topic, topic + ".restored"} {
 		kafka.DeleteTopic(t, name)
 		kafka.CreateTopic(t, name, 2)
