@@ -286,3 +286,5 @@ func TestABackupOutlivesItsTopic(t *testing.T) {
 		t.Errorf("%d records of the earlier topic, want %d", len(got), len(earlier))
 	}
 }
+
+func (unreachableHistory) IsEmpty(context.Context) bool { return false }

@@ -5,6 +5,9 @@ package kafka
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -173,4 +177,41 @@ func aMissedTombstoneIsNamed(t *testing.T, n *groupsNode) {
 	})
 	m.start()
 	m.wantWarnings("may keep keys that its source")
+	m.startBackup(t.TempDir())
+	m.wantWarnings("the backup may keep keys")
+}
+
+// startBackup opens only the reader of a backup into a folder.
+func (m *steppedCopy) startBackup(dir string) {
+	m.Helper()
+	source := newTestSource(m, m.broker, m.from, append(m.input, faithfully, func(_ *Config, spec *route.Spec) {
+		spec.Output.Config, spec.ExitOnEmpty = &objectstore.Config{URL: "file://" + dir + "/"}, true
+	})...)
+	harness.Eventually(m, time.Minute, func() error { return source.refuseLiveGroup(m.Context()) })
+
+	claim := source.testClaim(m, 0, m.position)
+	claim.Dropped, claim.Log = &connectors.DroppedFields{}, slog.New(slog.NewTextHandler(m.log, nil))
+	openClaim(m, source, claim)
+}
+
+func TestRecordsWithOldTimesAreMissedAfterARehearsal(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t)
+	m.input = []option{func(c *Config, _ *route.Spec) { c.GroupID = m.from }}
+	m.broker.Produce(t, &kgo.Record{Topic: m.from, Value: []byte("old"), Timestamp: time.Now().AddDate(0, -1, 0)})
+	m.start()
+	m.copy(1)
+	m.broker.ProduceN(t, m.from, 0, 0, 1)
+
+	m.to, m.position = m.to+".real", message.Position{}
+	m.start()
+	m.wantWarnings("such as a rehearsal")
+
+	// A nightly job continues at its group, and its backup has the earlier records.
+	dir := t.TempDir()
+	m.startBackup(filepath.Join(dir, "missing"))
+	m.wantWarnings("skips the first records")
+	succeed(t, os.WriteFile(filepath.Join(dir, "part.jsonl"), []byte("{}\n"), 0o600))
+	m.startBackup(dir)
+	m.wantWarnings()
 }
