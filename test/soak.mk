@@ -1,6 +1,6 @@
 # The parts of make soak. Each runs alone as make soak-NAME. Keep each within 20 minutes on two cores.
 CASE_PARTS := cases-1 cases-2 cases-3 cases-4
-SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation panics outages load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch clean-moves mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions deposed mirror age
+SOAK_PARTS := $(CASE_PARTS) bounds kills known-histories simulation panics outages load routes replica freezes stores brokers sqs files drop-folders logs wide programs outboxes verify audit copy query sync sync-storms odd-values switch clean-moves mysql-moves restores histories rules schemas migrations rows changes neighbors pairs packaging upgrade partitions deposed mirror lives age
 SOAK_TEST = $(GO) test -tags servers,soak -vet=off -count 1 -timeout 0
 
 .PHONY: soak list-soak rows pairs $(SOAK_PARTS:%=soak-%)
@@ -185,6 +185,10 @@ soak-deposed:
 # 100 Kafka topics go through S3, and through a mirror with kills and freezes. Their consumer groups then move.
 soak-mirror:
 	$(SOAK_TEST) -v ./test/system/mirror
+
+# 100 generated lives of a Kafka mirror. verify must agree with an outside client, and the route must warn of each loss.
+soak-lives:
+	MQB_LIVES=$(SEED)000+100 $(SOAK_TEST) -v ./test/system/lives
 
 # A year in minutes. Only what docs/operation/age.md lists may grow, and its remedies must work.
 AGE_ROUNDS ?= 20

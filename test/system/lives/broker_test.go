@@ -1,0 +1,190 @@
+//go:build servers
+
+package lives
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/mqbridge/mqb/test/harness"
+)
+
+// patience bounds each wait on a busy machine.
+const patience = 2 * time.Minute
+
+// settings are those of a topic.
+type settings map[string]string
+
+func (s settings) has(policy string) bool { return strings.Contains(s["cleanup.policy"], policy) }
+
+// limit returns a number of which more keeps more.
+func (s settings) limit(name string) int64 {
+	n, _ := strconv.ParseInt(s[name], 10, 64)
+	if n < 0 || strings.HasPrefix(name, "retention.") && !s.has("delete") {
+		return math.MaxInt64
+	}
+
+	return n
+}
+
+// topicView is what a client sees of a topic. It has no partitions if the topic doesn't exist.
+type topicView struct {
+	settings   settings
+	partitions []logView
+}
+
+type logView struct {
+	start, end int64
+	// records are the committed ones.
+	records []*kgo.Record
+	// stored counts aborted records and markers too.
+	stored     int64
+	batchBytes map[int64]int64 // by first offset
+}
+
+// isCompacted reports whether the cleaner has removed anything, since only it leaves holes.
+func (v logView) isCompacted() bool { return v.stored < v.end-v.start }
+
+// broker is a plain client. It caches no metadata, because topics are deleted and created again.
+type broker struct {
+	*harness.KafkaBroker
+	t      *testing.T
+	client *kgo.Client
+}
+
+func connect(t *testing.T, server *harness.KafkaBroker) broker {
+	return broker{server, t, server.Client(t)}
+}
+
+func (b broker) view(name string) (view topicView) {
+	b.t.Helper()
+	harness.Eventually(b.t, patience, func() (err error) {
+		view, err = b.tryView(name)
+		return err
+	})
+
+	return view
+}
+
+func (b broker) tryView(name string) (view topicView, err error) {
+	request := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
+	metadata, err := request.RequestWith(b.t.Context(), b.client.SeedBrokers()[0])
+	if err != nil || metadata.Topics[0].ErrorCode == kerr.UnknownTopicOrPartition.Code {
+		return view, err
+	}
+
+	configs, err := kadm.NewClient(b.client).DescribeTopicConfigs(b.t.Context(), name)
+	if err != nil {
+		return view, err
+	}
+
+	view.settings = settings{}
+	for _, config := range configs[0].Configs {
+		view.settings[config.Key] = config.MaybeValue()
+	}
+
+	for partition := range int32(len(metadata.Topics[0].Partitions)) {
+		log, err := b.readLog(name, metadata.Topics[0].TopicID, partition)
+		if err != nil {
+			return view, fmt.Errorf("read %s-%d: %w", name, partition, err)
+		}
+
+		view.partitions = append(view.partitions, log)
+	}
+
+	return view, errors.Join(configs[0].Err, kerr.ErrorForCode(metadata.Topics[0].ErrorCode))
+}
+
+func (b broker) readLog(name string, id [16]byte, partition int32) (logView, error) {
+	ctx, server := b.t.Context(), b.client.SeedBrokers()[0]
+	earliest := kmsg.NewPtrListOffsetsRequest()
+	earliest.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, CurrentLeaderEpoch: -1, Timestamp: -2}}}}
+	listed, err := earliest.RequestWith(ctx, server)
+	if err != nil {
+		return logView{}, err
+	}
+
+	log := logView{start: listed.Topics[0].Partitions[0].Offset, end: math.MaxInt64, batchBytes: map[int64]int64{}}
+	for next := log.start; next < log.end; {
+		wanted := kmsg.NewFetchRequestTopicPartition()
+		wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, next, 16<<20
+		request := kmsg.NewPtrFetchRequest()
+		request.IsolationLevel = 1
+		request.Topics = []kmsg.FetchRequestTopic{{Topic: name, TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+		response, err := request.RequestWith(ctx, server)
+		if err != nil {
+			return log, err
+		}
+
+		raw := &response.Topics[0].Partitions[0]
+		all, after := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: next, KeepControlRecords: true}, raw, decompressor, nil)
+		committed, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: next, IsolationLevel: kgo.ReadCommitted()}, raw, decompressor, nil)
+		if all.Err != nil {
+			return log, all.Err
+		}
+
+		// A batch begins with its first offset and its length.
+		for rest := raw.RecordBatches; len(rest) >= 12; {
+			size := 12 + int(binary.BigEndian.Uint32(rest[8:]))
+			log.batchBytes[int64(binary.BigEndian.Uint64(rest))] = int64(size)
+			rest = rest[min(size, len(rest)):]
+		}
+
+		log.records = append(log.records, committed.Records...)
+		log.stored += int64(len(all.Records))
+		log.end, next = raw.LastStableOffset, after
+	}
+
+	return log, nil
+}
+
+var decompressor = kgo.DefaultDecompressor()
+
+func (b broker) create(name string, partitions int, chosen settings) {
+	var pairs []string
+	for setting, value := range chosen {
+		pairs = append(pairs, setting, value)
+	}
+
+	b.CreateTopic(b.t, name, partitions, pairs...)
+}
+
+func (b broker) alter(name string, changes settings) {
+	var configs []kadm.AlterConfig
+	for setting, value := range changes {
+		configs = append(configs, kadm.AlterConfig{Name: setting, Value: &value})
+	}
+
+	harness.Eventually(b.t, patience, func() error {
+		answers, err := kadm.NewClient(b.client).AlterTopicConfigs(b.t.Context(), configs, name)
+		if err != nil {
+			return err
+		}
+
+		actual := b.view(name).settings
+		for setting, value := range changes {
+			if actual[setting] != value {
+				return fmt.Errorf("%s of %s is still %s: %v", setting, name, actual[setting], answers[0].Err)
+			}
+		}
+
+		return nil
+	})
+}
+
+func (b broker) deleteIfExists(name string) {
+	if b.view(name).partitions != nil {
+		b.DeleteTopic(b.t, name)
+	}
+}
