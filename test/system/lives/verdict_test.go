@@ -29,7 +29,7 @@ func (l *life) checkLosses() {
 func (l *life) demandWarning(topic *topic, cause string, isGiven func() bool) {
 	l.t.Helper()
 	if err := fleet.Eventually(l.t.Context(), patience, func() error {
-		if !isGiven() {
+		if !isGiven() && !l.t.Failed() {
 			return fmt.Errorf("the route is silent about %s: %s", topic.name, cause)
 		}
 
@@ -63,8 +63,8 @@ func (l *life) checkWarnings() {
 
 		pair := l.view(topic)
 		flaws := pair.lost()
-		if !topic.mayDiffer {
-			flaws += strings.Join(pair.flaws(), "; ")
+		if flaws == "" && !topic.mayDiffer {
+			flaws = strings.Join(pair.flaws(), "; ")
 		}
 
 		hasDeleted := slices.ContainsFunc(pair.target.partitions, func(log logView) bool { return log.start > 0 || log.isCompacted() })
