@@ -51,6 +51,10 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 	}
 
 	b.AddText(propertyPartition, r.placement)
+	if r.marksCompressed && rec.Attrs.CompressionType() != 0 {
+		b.AddMeta(metaCompressed, yes)
+	}
+
 	if r.settings.text != "" {
 		b.AddText(propertySettings, r.settings.text)
 	}
@@ -85,6 +89,9 @@ func (w *writer) setProperties(b *message.Batch, first int) {
 		w.losses.Count(b, m)
 		topic := w.sink.topics.get(r.Topic)
 		partition, partitions, isFromKafka := sourcePartition(b, m)
+		if isFromKafka {
+			w.noteCompression(r, &topic, b, m)
+		}
 
 		millis, hasTime := faithful.Number(b, m, faithful.Timestamp)
 		switch {
