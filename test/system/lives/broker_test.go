@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -84,14 +85,8 @@ func (b broker) tryView(name string) (view topicView, err error) {
 		return view, err
 	}
 
-	configs, err := kadm.NewClient(b.client).DescribeTopicConfigs(b.t.Context(), name)
-	if err != nil {
-		return view, err
-	}
-
-	view.settings = settings{}
-	for _, config := range configs[0].Configs {
-		view.settings[config.Key] = config.MaybeValue()
+	if view.settings = b.settingsOf(name); view.settings == nil {
+		return view, errors.New("the topic was deleted meanwhile")
 	}
 
 	for partition := range int32(len(metadata.Topics[0].Partitions)) {
@@ -103,7 +98,31 @@ func (b broker) tryView(name string) (view topicView, err error) {
 		view.partitions = append(view.partitions, log)
 	}
 
-	return view, errors.Join(configs[0].Err, kerr.ErrorForCode(metadata.Topics[0].ErrorCode))
+	return view, kerr.ErrorForCode(metadata.Topics[0].ErrorCode)
+}
+
+var settingNames = []string{
+	"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms", "max.message.bytes", "compression.type", "segment.ms",
+}
+
+// settingsOf returns nil if the topic doesn't exist.
+func (b broker) settingsOf(name string) settings {
+	request := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: settingNames},
+	}}
+	response, err := request.RequestWith(b.t.Context(), b.client.SeedBrokers()[0])
+	fleettest.Must(b.t, err)
+	if response.Resources[0].ErrorCode == kerr.UnknownTopicOrPartition.Code {
+		return nil
+	}
+
+	fleettest.Must(b.t, kerr.ErrorForCode(response.Resources[0].ErrorCode))
+	found := settings{}
+	for _, config := range response.Resources[0].Configs {
+		found[config.Name] = *config.Value
+	}
+
+	return found
 }
 
 func (b broker) readLog(name string, id [16]byte, partition int32) (logView, error) {
@@ -172,7 +191,7 @@ func (b broker) alter(name string, changes settings) {
 			return err
 		}
 
-		actual := b.view(name).settings
+		actual := b.settingsOf(name)
 		for setting, value := range changes {
 			if actual[setting] != value {
 				return fmt.Errorf("%s of %s is still %s: %v", setting, name, actual[setting], answers[0].Err)
@@ -184,7 +203,7 @@ func (b broker) alter(name string, changes settings) {
 }
 
 func (b broker) deleteIfExists(name string) {
-	if b.view(name).partitions != nil {
+	if b.settingsOf(name) != nil {
 		b.DeleteTopic(b.t, name)
 	}
 }

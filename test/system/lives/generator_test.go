@@ -37,8 +37,9 @@ var (
 	eventsBefore = map[string]int{"write": 3, "create topic": 2, "delete records": 2, "compact source": 2, "change setting": 1, "write megabytes": 1}
 
 	eventsRunning = map[string]int{
-		"write": 8, "write megabytes": 2, "create topic": 2, "add partitions": 3, "change setting": 4, "delete records": 3, "expire": 4,
-		"compact source": 3, "compact target": 4, "recreate source": 1, "recreate target": 1, "crash": 3, "outage": 6, "reset": 1,
+		"write": 8, "write megabytes": 2, "create topic": 2, "add partitions": 3, "change setting": 4, "delete records": 3, "expire": 3,
+		"expire in a new topic": 2, "compact both": 2, "compact source": 2, "compact target": 3,
+		"recreate source": 1, "recreate target": 1, "crash": 3, "outage": 6, "reset": 1,
 	}
 
 	eventsDown = map[string]int{
@@ -105,7 +106,6 @@ const (
 func drawSettings(d dice) settings {
 	drawn := pick(d,
 		settings{"retention.ms": month},
-		// The source keeps old records as long as they share a segment with new ones. A copy has the default segment.ms.
 		settings{"retention.ms": month, "segment.ms": month},
 		settings{"retention.bytes": "1000000"},
 		settings{"cleanup.policy": "compact"},

@@ -179,7 +179,7 @@ func (p topicPair) weakerSettings() (names []string) {
 		}
 	}
 
-	return names
+	return slices.Compact(names)
 }
 
 // flaws describes what is wrong with the records of a topic.

@@ -202,12 +202,7 @@ func (l *life) rewrite(name string, view topicView) {
 		l.target.DeleteRecords(l.t, name, n, log.start)
 	}
 
-	kept := settings{}
-	for _, setting := range []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "max.message.bytes", "compression.type"} {
-		kept[setting] = view.settings[setting]
-	}
-
-	l.target.alter(name, kept)
+	l.target.alter(name, view.settings)
 }
 
 // checkPlant checks the kind and the place of a difference. checkTopic has checked that verify names one.

@@ -32,7 +32,8 @@ type life struct {
 }
 
 type topic struct {
-	name string
+	name       string
+	partitions int
 	// ledger has the committed records of each partition, and unread those that the route may not have copied yet.
 	ledger, unread map[int][]*kgo.Record
 	// isKnown means that the route has seen the topic.
@@ -83,8 +84,8 @@ func (l *life) play() {
 		fleettest.Start(l.t, l.route.nodes, nodeName)
 	}
 
-	l.createTopic()
-	l.createTopic()
+	l.createTopic(drawSettings(l.dice))
+	l.createTopic(drawSettings(l.dice))
 	l.playEvents(l.history.Before)
 	if l.history.Rehearsal {
 		l.rehearse()
@@ -95,11 +96,8 @@ func (l *life) play() {
 	l.playEvents(l.history.Events)
 
 	l.checkWarnings()
-	if l.checkVerify(nil) {
-		l.verifyWhileRecordsFlow()
-		if l.history.FailBack && l.checkVerify(nil) {
-			l.failBack()
-		}
+	if l.checkVerify(nil) && l.verifyWhileRecordsFlow() && l.history.FailBack {
+		l.failBack()
 	}
 
 	l.plantDifferences()
@@ -133,6 +131,10 @@ func (l *life) settle() {
 
 	for _, topic := range l.topics {
 		l.await("a copy of "+topic.name+", or its stop", func() bool {
+			if len(topic.unread) == 0 {
+				return true
+			}
+
 			var copies []*kgo.Record
 			for _, log := range l.target.view(l.copyOf(topic)).partitions {
 				copies = append(copies, log.records...)
@@ -188,9 +190,10 @@ func (l *life) playEvent(e event) {
 	case "write megabytes":
 		l.writeMegabytes(topic)
 	case "create topic":
-		l.createTopic()
+		l.createTopic(drawSettings(l.dice))
 	case "add partitions":
-		l.source.AddPartitions(l.t, topic.name, len(l.source.view(topic.name).partitions)+1)
+		topic.partitions++
+		l.source.AddPartitions(l.t, topic.name, topic.partitions)
 		topic.mayDiffer = topic.mayDiffer || l.route.OneTopic && !l.route.Groups && !l.route.FollowsSettings
 		l.write(topic, 1)
 	case "change setting":
@@ -201,6 +204,14 @@ func (l *life) playEvent(e event) {
 		l.purge(topic)
 	case "expire":
 		l.expire(topic)
+	case "expire in a new topic":
+		// The source keeps old records as long as they share a segment with new ones. A copy has the default segment.ms.
+		l.createTopic(settings{"retention.ms": month, "segment.ms": month})
+		l.settle()
+		l.expire(l.topics[len(l.topics)-1])
+	case "compact both":
+		l.compact(topic, l.target, l.copyOf(topic))
+		l.compact(topic, l.source, topic.name)
 	case "compact source":
 		l.compact(topic, l.source, topic.name)
 	case "compact target":
@@ -208,7 +219,7 @@ func (l *life) playEvent(e event) {
 	case "recreate source":
 		l.noteDeletion(topic, func(*kgo.Record) bool { return true })
 		l.source.DeleteTopic(l.t, topic.name)
-		l.fill(topic)
+		l.fill(topic, drawSettings(l.dice))
 	case "recreate target":
 		l.recreateTarget(topic)
 	case "crash":
@@ -229,15 +240,16 @@ func (l *life) playEvent(e event) {
 func (l *life) chooseTopic(kind string) *topic {
 	first := l.IntN(len(l.topics))
 	for _, topic := range slices.Concat(l.topics[first:], l.topics[:first]) {
-		pair := l.view(topic)
-		source, target := pair.source.settings, pair.target.settings
+		source, target := l.source.settingsOf(topic.name), l.target.settingsOf(l.copyOf(topic))
 		isPossible, hasCondition := map[string]bool{
-			"delete records":  source.has("delete"),
-			"purge":           source.has("delete"),
-			"expire":          source.has("delete") && source["retention.ms"] == month && target != nil,
-			"compact source":  source.has("compact"),
-			"compact target":  target.has("compact") && len(topic.unread) == 0,
-			"recreate target": target != nil,
+			"delete records":        source.has("delete"),
+			"purge":                 source.has("delete"),
+			"expire":                source.has("delete") && source["retention.ms"] == month && target != nil,
+			"compact source":        source.has("compact"),
+			"compact target":        target.has("compact") && len(topic.unread) == 0,
+			"compact both":          source.has("compact") && target.has("compact") && len(topic.unread) == 0,
+			"expire in a new topic": !l.route.OneTopic,
+			"recreate target":       target != nil,
 		}[kind]
 		if isPossible || !hasCondition {
 			return topic
@@ -252,25 +264,26 @@ func (l *life) alter(side broker, name string, changes settings) {
 	side.alter(name, changes)
 }
 
-func (l *life) createTopic() {
+func (l *life) createTopic(chosen settings) {
 	if l.route.OneTopic && len(l.topics) > 0 {
 		return
 	}
 
 	created := &topic{name: fmt.Sprintf("%s.%c", l.name(), 'a'+len(l.topics))}
 	l.topics = append(l.topics, created)
-	l.fill(created)
+	l.fill(created, chosen)
 }
 
 // fill creates a topic in the source, and writes its first records.
-func (l *life) fill(topic *topic) {
-	partitions, chosen := 1+l.IntN(3), drawSettings(l.dice)
-	l.note("  create %s with %d partitions and %v", topic.name, partitions, chosen)
-	l.source.create(topic.name, partitions, chosen)
+func (l *life) fill(topic *topic, chosen settings) {
+	topic.partitions = 1 + l.IntN(3)
+	l.note("  create %s with %d partitions and %v", topic.name, topic.partitions, chosen)
+	l.source.create(topic.name, topic.partitions, chosen)
 	topic.ledger, topic.unread = map[int][]*kgo.Record{}, map[int][]*kgo.Record{}
 
 	if chosen["retention.ms"] == month {
-		l.writeOld(topic, partitions)
+		l.writeOld(topic)
+		l.settle()
 	}
 
 	// Until the route next starts, partitions may be empty.
@@ -313,7 +326,7 @@ func (l *life) purge(topic *topic) {
 	l.write(topic, 1)
 	l.noteDeletion(topic, func(*kgo.Record) bool { return true })
 
-	before := l.source.view(topic.name).settings["retention.bytes"]
+	before := l.source.settingsOf(topic.name)["retention.bytes"]
 	l.alter(l.source, topic.name, settings{"retention.bytes": "0"})
 	l.await("retention", func() bool {
 		return !slices.ContainsFunc(l.source.view(topic.name).partitions, func(log logView) bool { return log.start < log.end })
@@ -336,7 +349,7 @@ func (l *life) compact(topic *topic, side broker, name string) {
 	l.write(topic, 1)
 	l.settle()
 
-	before := side.view(name).settings["segment.ms"]
+	before := side.settingsOf(name)["segment.ms"]
 	l.alter(side, name, settings{"segment.ms": "1"})
 	for range 2 {
 		markers := l.rollSegments(topic)
@@ -357,7 +370,7 @@ func (l *life) compact(topic *topic, side broker, name string) {
 
 // rollSegments writes records that replace those of its last call. They are later than all others, since Kafka rolls by the times of records.
 func (l *life) rollSegments(topic *topic) (records []*kgo.Record) {
-	for n := range l.source.view(topic.name).partitions {
+	for n := range topic.partitions {
 		r := l.newRecord(n, fmt.Sprint("roll", n))
 		r.Timestamp = r.Timestamp.Add(30 * time.Minute)
 		records = append(records, r)
@@ -415,7 +428,7 @@ func (l *life) rehearse() {
 func (l *life) attendToStops() {
 	for _, topic := range l.topics {
 		var all, stopped []string
-		for n := range l.source.view(topic.name).partitions {
+		for n := range topic.partitions {
 			if all = append(all, topic.partitionID(n)); l.route.hasStopped(all[n]) {
 				stopped = append(stopped, all[n])
 			}

@@ -62,11 +62,11 @@ func (l *life) drawRecords(partition int, needsKeys bool) (records []*kgo.Record
 
 // write writes to each partition with the given odds, sometimes in transactions.
 func (l *life) write(topic *topic, oneIn int) {
-	source := l.source.view(topic.name)
+	needsKeys := l.source.settingsOf(topic.name).has("compact")
 	draw := func() (records []*kgo.Record) {
-		for partition := range source.partitions {
+		for partition := range topic.partitions {
 			if l.oneIn(oneIn) {
-				records = append(records, l.drawRecords(partition, source.settings.has("compact"))...)
+				records = append(records, l.drawRecords(partition, needsKeys)...)
 			}
 		}
 
@@ -115,10 +115,10 @@ func (l *life) writeMegabytes(topic *topic) {
 }
 
 // writeOld writes records that a retention of a week would delete.
-func (l *life) writeOld(topic *topic, partitions int) {
+func (l *life) writeOld(topic *topic) {
 	var records []*kgo.Record
-	for i := range 4 * partitions {
-		r := l.newRecord(i%partitions, fmt.Sprint("old", i))
+	for i := range 4 * topic.partitions {
+		r := l.newRecord(i%topic.partitions, fmt.Sprint("old", i))
 		r.Timestamp = r.Timestamp.Add(-10 * 24 * time.Hour)
 		records = append(records, r)
 	}

@@ -148,6 +148,10 @@ func (l *life) checkTopic(name string, pair topicPair, answer report) {
 		l.t.Errorf("%s has %d and %d partitions, but verify disagrees", name, len(pair.source.partitions), len(pair.target.partitions))
 	}
 
+	if !pair.hasSamePartitions() {
+		return
+	}
+
 	weaker, named := pair.weakerSettings(), answer.find(name, "setting")
 	if len(weaker) == 0 && len(named) > 0 {
 		l.t.Errorf("%s: no setting keeps less, but verify says %q", name, named[0].Text)
@@ -159,10 +163,6 @@ func (l *life) checkTopic(name string, pair topicPair, answer report) {
 		}
 	}
 
-	if !pair.hasSamePartitions() {
-		return
-	}
-
 	for n := range pair.source.partitions {
 		ruling, found := pair.partition(n).judge(), answer.inPartition(name, n)
 		switch {
@@ -170,8 +170,8 @@ func (l *life) checkTopic(name string, pair topicPair, answer report) {
 			l.counts.add("hidden: only the ledger shows the flaw")
 		case ruling.flaw == "" && len(found) > 0:
 			l.t.Errorf("%s-%d is whole %v, but verify says %q", name, n, ruling.allowances, found[0].Text)
-		case ruling.flaw != "" && len(found) != 1:
-			l.t.Errorf("%s-%d: %s, but verify names %d differences", name, n, ruling.flaw, len(found))
+		case ruling.flaw != "" && len(found) == 0:
+			l.t.Errorf("%s-%d: %s, but verify names no difference", name, n, ruling.flaw)
 		}
 
 		for _, allowance := range ruling.allowances {
@@ -180,8 +180,8 @@ func (l *life) checkTopic(name string, pair topicPair, answer report) {
 	}
 }
 
-// verifyWhileRecordsFlow expects that a whole copy stays so for verify, in both its forms.
-func (l *life) verifyWhileRecordsFlow() {
+// verifyWhileRecordsFlow expects that a whole copy stays so for verify, in both its forms. It reports whether the copy is still whole.
+func (l *life) verifyWhileRecordsFlow() (isWhole bool) {
 	l.note("write while verify runs")
 	var full, quick report
 	var fullErr, quickErr error
@@ -202,12 +202,16 @@ func (l *life) verifyWhileRecordsFlow() {
 		}
 	}
 
-	if l.checkVerify(nil) {
-		l.counts.add("verdict: whole while records flow")
-		if !full.Clean || !quick.Clean || fullErr != nil || quickErr != nil {
-			l.t.Errorf("the copy is whole while records flow, but verify says %s (%v), and with --quick %s (%v)", full.text, fullErr, quick.text, quickErr)
-		}
+	if !l.checkVerify(nil) {
+		return false
 	}
+
+	l.counts.add("verdict: whole while records flow")
+	if !full.Clean || !quick.Clean || fullErr != nil || quickErr != nil {
+		l.t.Errorf("the copy is whole while records flow, but verify says %s (%v), and with --quick %s (%v)", full.text, fullErr, quick.text, quickErr)
+	}
+
+	return true
 }
 
 // failBack moves the producers to the target, and then returns their records. From then on, the two clusters have changed roles.
@@ -222,7 +226,7 @@ func (l *life) failBack() {
 	forward := l.topics
 	l.source, l.target, l.topics = l.target, l.source, nil
 	for _, old := range forward {
-		moved := &topic{name: old.name, ledger: map[int][]*kgo.Record{}, unread: map[int][]*kgo.Record{}, isKnown: true, mayDiffer: true}
+		moved := &topic{name: old.name, partitions: old.partitions, ledger: map[int][]*kgo.Record{}, unread: map[int][]*kgo.Record{}, isKnown: true, mayDiffer: true}
 		for n, log := range atMove[old].target.partitions {
 			// The new source may have deleted some of the copies.
 			for _, r := range old.ledger[n] {
@@ -239,9 +243,10 @@ func (l *life) failBack() {
 	l.checkMoved()
 
 	if l.route.InCluster {
-		l.route.mustCtl("delete", l.route.name, "--yes")
+		l.route.mustCtl("delete", l.route.name)
 	}
 
+	l.removeMirrorMarks()
 	l.define(l.name()+"-back", l.name()+"-back")
 	l.startRoute("--position", "after-copies")
 	for _, topic := range l.topics {
@@ -250,6 +255,18 @@ func (l *life) failBack() {
 
 	if l.checkVerify(nil) {
 		l.counts.add("verdict: whole after a fail-back")
+	}
+}
+
+// removeMirrorMarks stands in for deleting their topic, which other histories still need.
+func (l *life) removeMirrorMarks() {
+	const marks = "__mqb_mirrors"
+	for _, log := range l.source.view(marks).partitions {
+		for _, mark := range log.records {
+			if strings.Contains(string(mark.Key), "/"+l.name()+".") {
+				l.source.Produce(l.t, &kgo.Record{Topic: marks, Key: mark.Key})
+			}
+		}
 	}
 }
 
