@@ -124,7 +124,10 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 		p.kinds = recordKinds
 	}
 
-	isRelated := func(r *kgo.Record) bool { return logs.isCompacted() && bytes.Equal(r.Key, source[i].Key) }
+	isRelated := func(r *kgo.Record) bool {
+		return logs.isCompacted() && (bytes.Equal(r.Key, source[i].Key) || p.kind == "order" && bytes.Equal(r.Key, source[i+1].Key))
+	}
+
 	for _, r := range logs.source.records {
 		if isTouched(r) || isRelated(r) {
 			p.sourceOffsets = append(p.sourceOffsets, r.Offset)

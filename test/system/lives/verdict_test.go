@@ -297,11 +297,7 @@ func (l *life) checkReturned(topic *topic, atMove topicPair) {
 			written, returned = lastOfEachKey(written), lastOfEachKey(returned)
 		}
 
-		if slices.EqualFunc(written, returned, isSame) {
-			l.counts.add("fail-back: a partition has returned")
-		} else if l.route.hasStopped(topic.partitionID(n)) {
-			l.counts.add("fail-back: a partition has stopped")
-		} else {
+		if !slices.EqualFunc(written, returned, isSame) {
 			l.t.Errorf("%s: %d records were written after the move, but %d others have returned", topic.partitionID(n), len(written), len(returned))
 		}
 	}
