@@ -39,7 +39,7 @@ var (
 	eventsRunning = map[string]int{
 		"write": 8, "write megabytes": 2, "create topic": 2, "add partitions": 3, "change setting": 4, "delete records": 3, "expire": 3,
 		"expire in a new topic": 2, "compact both": 2, "compact source": 2, "compact target": 3,
-		"recreate source": 1, "recreate target": 1, "crash": 3, "outage": 6, "reset": 1,
+		"recreate source": 1, "recreate target": 1, "outgrow a new topic": 3, "crash": 3, "outage": 6, "reset": 1,
 	}
 
 	eventsDown = map[string]int{

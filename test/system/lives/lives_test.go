@@ -107,6 +107,7 @@ func expectedCounts() []string {
 		"whole: the target has older records", "whole: the target lacks expired records",
 		"whole: the source is compacted", "whole: the target is compacted", "whole: both are compacted",
 		"loss: unread records were deleted", "loss: the target was deleted", "loss: a rehearsal came first", "loss: a setting keeps less",
+		"loss: the target has deleted what the source keeps", "fail-back: a partition has found its start",
 		"wrote: aborted", "wrote: committed", "wrote: null key", "wrote: null value", "wrote: headers", "wrote: identical records",
 	}
 

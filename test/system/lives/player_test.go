@@ -95,8 +95,12 @@ func (l *life) play() {
 	l.startRoute()
 	l.playEvents(l.history.Events)
 
+	// The second look finds what retention has deleted in the meantime.
 	l.checkWarnings()
-	if l.checkVerify(nil) && l.verifyWhileRecordsFlow() && l.history.FailBack {
+	isWhole := l.checkVerify(nil)
+	l.checkWarnings()
+
+	if isWhole && l.verifyWhileRecordsFlow() && l.history.FailBack {
 		l.failBack()
 	}
 
@@ -209,6 +213,10 @@ func (l *life) playEvent(e event) {
 		l.createTopic(settings{"retention.ms": month, "segment.ms": month})
 		l.settle()
 		l.expire(l.topics[len(l.topics)-1])
+	case "outgrow a new topic":
+		l.createTopic(settings{"retention.bytes": "1000000", "compression.type": pick(l.dice, "producer", "uncompressed", "zstd")})
+		l.settle()
+		l.writeMegabytes(l.topics[len(l.topics)-1])
 	case "compact both":
 		l.compact(topic, l.target, l.copyOf(topic))
 		l.compact(topic, l.source, topic.name)
@@ -230,7 +238,7 @@ func (l *life) playEvent(e event) {
 		l.startRoute()
 	case "reset":
 		l.route.stop()
-		l.route.reset(topic.partitionID(0))
+		l.route.checkpoint("reset", "--partition", topic.partitionID(0))
 		topic.mayDiffer = true
 		l.startRoute()
 	}
@@ -249,6 +257,7 @@ func (l *life) chooseTopic(kind string) *topic {
 			"compact target":        target.has("compact") && len(topic.unread) == 0,
 			"compact both":          source.has("compact") && target.has("compact") && len(topic.unread) == 0,
 			"expire in a new topic": !l.route.OneTopic,
+			"outgrow a new topic":   !l.route.OneTopic,
 			"recreate target":       target != nil,
 		}[kind]
 		if isPossible || !hasCondition {
@@ -448,7 +457,7 @@ func (l *life) attendToStops() {
 		}
 
 		for _, partition := range stopped {
-			l.route.reset(partition)
+			l.route.checkpoint("reset", "--partition", partition)
 		}
 
 		l.startRoute()

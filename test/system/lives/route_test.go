@@ -116,9 +116,9 @@ func (r *mirrorRoute) crash() {
 	fleettest.Start(r.t, r.nodes, nodeName)
 }
 
-// reset makes a stopped route read a partition from its start.
-func (r *mirrorRoute) reset(partition string) {
-	args := []string{"checkpoint", "reset", r.name, "--partition", partition, "--yes"}
+// checkpoint changes a position of a stopped route.
+func (r *mirrorRoute) checkpoint(command string, args ...string) {
+	args = append([]string{"checkpoint", command, r.name, "--yes"}, args...)
 	if !r.InCluster {
 		args = append(args, "--data-dir", r.dataDir())
 	}

@@ -68,6 +68,10 @@ func (l *life) checkWarnings() {
 		}
 
 		hasDeleted := slices.ContainsFunc(pair.target.partitions, func(log logView) bool { return log.start > 0 || log.isCompacted() })
+		if hasDeleted && pair.lost() != "" {
+			l.counts.add("loss: the target has deleted what the source keeps")
+		}
+
 		if flaws != "" {
 			l.demandWarning(topic, flaws, func() bool {
 				return l.recordWarnings(0, topic) != "" || hasDeleted && l.route.warnings(0, topic.name) != ""
@@ -249,6 +253,7 @@ func (l *life) failBack() {
 	l.removeMirrorMarks()
 	l.define(l.name()+"-back", l.name()+"-back")
 	l.startRoute("--position", "after-copies")
+	l.setRefusedStarts(atMove)
 	for _, topic := range l.topics {
 		l.checkReturned(topic, atMove[topic])
 	}
@@ -256,6 +261,33 @@ func (l *life) failBack() {
 	if l.checkVerify(nil) {
 		l.counts.add("verdict: whole after a fail-back")
 	}
+}
+
+// setRefusedStarts follows the advice of the partitions that can't tell where their copies end.
+func (l *life) setRefusedStarts(atMove map[*topic]topicPair) {
+	starts := map[string]int64{}
+	for _, topic := range l.topics {
+		for n, log := range atMove[topic].target.partitions {
+			if l.route.hasStopped(topic.partitionID(n)) {
+				starts[topic.partitionID(n)] = log.end
+				l.counts.add("fail-back: a partition needs an offset")
+			} else {
+				l.counts.add("fail-back: a partition has found its start")
+			}
+		}
+	}
+
+	if len(starts) == 0 {
+		return
+	}
+
+	l.note("set the positions %v", starts)
+	l.route.stop()
+	for partition, offset := range starts {
+		l.route.checkpoint("set", partition, fmt.Sprint(offset))
+	}
+
+	l.startRoute()
 }
 
 // removeMirrorMarks stands in for deleting their topic, which other histories still need.
