@@ -3,10 +3,10 @@
 package lives
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -50,12 +50,34 @@ type logView struct {
 	// records are the committed ones.
 	records []*kgo.Record
 	// stored counts aborted records and markers too.
-	stored     int64
-	batchBytes map[int64]int64 // by first offset
+	stored int64
+	// diskBytes has each record's share of its batch, by offset.
+	diskBytes map[int64]int64
 }
 
 // isCompacted reports whether the cleaner has removed anything, since only it leaves holes.
 func (v logView) isCompacted() bool { return v.stored < v.end-v.start }
+
+func (v logView) measure(batches []byte, records []*kgo.Record) {
+	weigh := func(r *kgo.Record) int64 { return int64(len(r.Key) + len(r.Value) + 1) }
+	for batch := (kmsg.RecordBatch{}); batch.ReadFrom(batches) == nil; {
+		size := 12 + int64(batch.Length) // the length leaves out itself and the first offset
+		members := slices.DeleteFunc(slices.Clone(records), func(r *kgo.Record) bool {
+			return r.Offset < batch.FirstOffset || r.Offset > batch.FirstOffset+int64(batch.LastOffsetDelta)
+		})
+
+		var total int64
+		for _, r := range members {
+			total += weigh(r)
+		}
+
+		for _, r := range members {
+			v.diskBytes[r.Offset] = size * weigh(r) / total
+		}
+
+		batches = batches[size:]
+	}
+}
 
 // broker is a plain client. It caches no metadata, because topics are deleted and created again.
 type broker struct {
@@ -134,7 +156,7 @@ func (b broker) readLog(name string, id [16]byte, partition int32) (logView, err
 		return logView{}, err
 	}
 
-	log := logView{start: listed.Topics[0].Partitions[0].Offset, end: math.MaxInt64, batchBytes: map[int64]int64{}}
+	log := logView{start: listed.Topics[0].Partitions[0].Offset, end: math.MaxInt64, diskBytes: map[int64]int64{}}
 	for next := log.start; next < log.end; {
 		wanted := kmsg.NewFetchRequestTopicPartition()
 		wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, next, 16<<20
@@ -153,13 +175,7 @@ func (b broker) readLog(name string, id [16]byte, partition int32) (logView, err
 			return log, all.Err
 		}
 
-		// A batch begins with its first offset and its length.
-		for rest := raw.RecordBatches; len(rest) >= 12; {
-			size := 12 + int(binary.BigEndian.Uint32(rest[8:]))
-			log.batchBytes[int64(binary.BigEndian.Uint64(rest))] = int64(size)
-			rest = rest[min(size, len(rest)):]
-		}
-
+		log.measure(raw.RecordBatches, all.Records)
 		log.records = append(log.records, committed.Records...)
 		log.stored += int64(len(all.Records))
 		log.end, next = raw.LastStableOffset, after

@@ -89,7 +89,7 @@ func (p logPair) comparedRecords() (source, target []*kgo.Record) {
 // isPromised reports whether the settings of the source still keep one of its records.
 func (p logPair) isPromised(r *kgo.Record) bool {
 	var following int64
-	for offset, size := range p.source.batchBytes {
+	for offset, size := range p.source.diskBytes {
 		if offset > r.Offset {
 			following += size
 		}

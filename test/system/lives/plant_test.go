@@ -111,8 +111,8 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 		}
 	}
 
-	at := slices.Index(logs.target.records, target[i])
-	records, kinds := l.tamper(p.kind, slices.Clone(logs.target.records), at, slices.Index(logs.target.records, target[i+1]))
+	at, next := slices.Index(logs.target.records, target[i]), slices.Index(logs.target.records, target[i+1])
+	records, kinds := l.tamper(p.kind, slices.Clone(logs.target.records), at, next)
 	pair.target.partitions[p.partition].records = records
 	l.rewrite(name, pair.target)
 
@@ -135,7 +135,8 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 	}
 
 	for index, r := range records {
-		if isTouched(r) || isRelated(r) || index == at {
+		isOvertaking := p.kind == "order" && at < index && index < next
+		if isTouched(r) || isRelated(r) || isOvertaking || index == at {
 			p.targetOffsets = append(p.targetOffsets, logs.target.start+int64(index))
 		}
 	}
