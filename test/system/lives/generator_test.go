@@ -43,7 +43,7 @@ var (
 	}
 
 	eventsDown = map[string]int{
-		"write": 6, "create topic": 1, "add partitions": 2, "change setting": 2, "delete records": 3, "purge": 1,
+		"write": 6, "create topic": 1, "add partitions": 2, "change setting": 2, "delete records": 3, "purge": 3,
 		"compact source": 3, "recreate source": 1, "recreate target": 1,
 	}
 )
@@ -76,7 +76,9 @@ func drawHistory(seed uint64) history {
 
 	// The kinds take turns, so that each long run has all of them.
 	if !d.oneIn(5) {
-		h.Plants = []string{plantKinds[seed%uint64(len(plantKinds))], pick(d, plantKinds...)}
+		for _, turn := range []uint64{seed, seed + 5, seed + 9} {
+			h.Plants = append(h.Plants, plantKinds[turn%uint64(len(plantKinds))])
+		}
 	}
 
 	return h
