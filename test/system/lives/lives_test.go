@@ -19,7 +19,8 @@ func TestMain(m *testing.M) {
 	harness.Main(m)
 }
 
-var fixedSeeds = []uint64{1, 2, 3, 4}
+// fixedSeeds have recreated topics, a crash, a fail-back after compaction, a cluster, and a gap after a rehearsal.
+var fixedSeeds = []uint64{2, 9, 17, 24, 63}
 
 // longRun is the number of histories in which each event and each verdict must occur.
 const longRun = 100
