@@ -14,6 +14,8 @@ type neighbors struct {
 	// specs has the stored routes, and those of the file in place of their stored versions.
 	specs  []*route.Spec
 	paused map[string]bool
+	// mirrors is made of specs at the first check.
+	mirrors *mirrorloop.Set
 }
 
 // findNeighbors decodes all stored routes, unless none of defs names a session or is a mirror.
@@ -62,7 +64,11 @@ func (n *neighbors) forgetMirrorsExcept(defs []definition) {
 
 // check refuses a route that would disturb one of its neighbors.
 func (n *neighbors) check(def definition) error {
-	if err := mirrorloop.Check(def.Spec, n.specs); err != nil && !n.paused[def.Spec.Name] {
+	if n.mirrors == nil {
+		n.mirrors = mirrorloop.NewSet(n.specs)
+	}
+
+	if err := n.mirrors.Check(def.Spec); err != nil && !n.paused[def.Spec.Name] {
 		return &Refusal{Route: def.Spec.Name, Reason: err.Error(), Hint: mirrorloop.Hint}
 	}
 

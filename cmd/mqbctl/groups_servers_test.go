@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -33,6 +34,11 @@ func TestGroupsReachesARunBeforeAndAfterItsEnd(t *testing.T) {
 	offsets.Add(kadm.Offset{Topic: topic, At: 1, LeaderEpoch: -1})
 	admin := broker.Admin(t)
 	harness.Eventually(t, time.Minute, func() error { return admin.CommitAllOffsets(t.Context(), topic, offsets) })
+
+	own := filepath.Join(dir, "api", "notes.txt")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(own), 0o700), os.WriteFile(own, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
 
 	running, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
@@ -72,4 +78,7 @@ func TestGroupsReachesARunBeforeAndAfterItsEnd(t *testing.T) {
 	stop()
 	<-ended
 	expectAnswers()
+	if _, err := os.Stat(own); err != nil {
+		t.Errorf("a file of the user has gone: %v", err)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -186,7 +187,12 @@ func (c *logCursor) digest(client *kgo.Client, got *kmsg.FetchResponseTopicParti
 
 	storedBytes := c.inspectBatches(got.RecordBatches, next)
 	for _, record := range result.Records {
-		content := c.digester.Content(record.Key, record.Value, record.Timestamp.UnixMilli())
+		millis := record.Timestamp.UnixMilli()
+		if hasOverflowed(record) { // it may look old now, but it is after maxTimestamp
+			millis = math.MaxInt64/2 + record.Timestamp.UnixNano()/4
+		}
+
+		content := c.digester.Content(record.Key, record.Value, millis)
 		for _, header := range record.Headers {
 			c.digester.AddHeader(&content, header.Key, header.Value)
 		}

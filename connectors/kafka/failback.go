@@ -74,7 +74,8 @@ func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (int6
 
 	r.claim.Log.Info("kafka: the partition starts after its last copy", "offset", end.offset)
 	if end.uncopied > 0 {
-		r.claim.Log.Warn(fmt.Sprintf("kafka: the output's topic %s has %s that the first mirror never copied, so groups that move back skip them (keep that topic: they exist only there)",
+		r.claim.Log.Warn(fmt.Sprintf("kafka: the output's topic %s has %s after the last one that both clusters have: unless compaction has removed their copies, "+
+			"the first mirror had lag, and groups that move back skip them (keep that topic: they may exist only there)",
 			originals.topic, wording.Count(end.uncopied, "record")), "topic", originals.topic, logging.Surprise)
 	}
 

@@ -45,7 +45,8 @@ func (s *sink) refuseLoop(ctx context.Context, name string, pair topicPair, log 
 	case opposite[pair.reversed().key()]:
 		return s.wrapTopicError(name, "mirror", connectors.Permanent(
 			errors.New("another mirror has filled the source from this topic, so the records would go round without end"),
-			"give the copies a prefix that the other mirror doesn't read; to fail back, delete the other mirror, and the topic "+mirrorsTopic+" in the input's cluster, and use --position after-copies"))
+			"give the copies a prefix that the other mirror doesn't read; to fail back, first delete or stop this route, then the other mirror, then delete the topic "+mirrorsTopic+
+				" in the input's cluster, and start a route with a new name and --position after-copies"))
 	case isDenied(err):
 		s.warnOnce(log, mirrorsTopic, "kafka: a mirror in the opposite direction would not be noticed (let the user read this topic in the source, and create and write it in the target)", "error", err)
 	case err != nil:

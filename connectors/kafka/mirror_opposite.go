@@ -12,22 +12,53 @@ import (
 
 var _ mirrorloop.Input = (*Config)(nil)
 
-// ReturnedTopic implements mirrorloop.Input. It tries the names of both routes, and examples of their patterns. Only the marks
+// topicMap is a route from Kafka to Kafka that chooses each target by the source's topic alone.
+type topicMap struct {
+	readBrokers, writtenBrokers []string
+	topics                      topicSelection
+	// textAround has the text of the output's topic around its tokens.
+	textAround []string
+	// sources has examples of the topics that it reads, and targets has their copies.
+	sources, targets []string
+}
+
+// DescribeMirror implements mirrorloop.Input.
+func (c *Config) DescribeMirror(spec *route.Spec) mirrorloop.Mirror {
+	output, isKafka := spec.Output.Config.(*Config)
+	if !isKafka || !output.dependsOnlyOnTopic() {
+		return nil
+	}
+
+	// Validation reports the errors.
+	m := &topicMap{textAround: templateToken.Split(output.Topic, -1)}
+	m.readBrokers, _ = dial.Config{URL: strings.ToLower(c.URL)}.Brokers()
+	m.writtenBrokers, _ = dial.Config{URL: strings.ToLower(output.URL)}.Brokers()
+	m.topics, _ = parseSelection(c.Topic)
+	for _, topic := range m.topics.examples() {
+		if target := m.targetOf(topic); target != "" {
+			m.sources, m.targets = append(m.sources, topic), append(m.targets, target)
+		}
+	}
+
+	return m
+}
+
+// ReturnedTopic implements mirrorloop.Mirror. It tries the names of both routes, and examples of their patterns. Only the marks
 // in mirrorsTopic can tell that two different addresses lead to one cluster.
-func (*Config) ReturnedTopic(spec, other *route.Spec) string {
-	forth, isMirror := topicMapOf(spec)
-	back, isOtherMirror := topicMapOf(other)
-	if !isMirror || !isOtherMirror || !forth.output.sharesBrokerWith(back.input) || !back.output.sharesBrokerWith(forth.input) {
+func (m *topicMap) ReturnedTopic(other mirrorloop.Mirror) string {
+	back, isKafka := other.(*topicMap)
+	if !isKafka || !m.writesTo(back) || !back.writesTo(m) {
 		return ""
 	}
 
-	candidates := forth.topics.examples()
-	for _, topic := range back.topics.examples() {
-		candidates = append(candidates, back.targetOf(topic))
+	for i, topic := range m.sources {
+		if back.targetOf(m.targets[i]) == topic && isLegalTopic([]byte(topic)) {
+			return topic
+		}
 	}
 
-	for _, topic := range candidates {
-		if isLegalTopic([]byte(topic)) && back.targetOf(forth.targetOf(topic)) == topic {
+	for _, topic := range back.targets {
+		if back.targetOf(m.targetOf(topic)) == topic && isLegalTopic([]byte(topic)) {
 			return topic
 		}
 	}
@@ -35,36 +66,17 @@ func (*Config) ReturnedTopic(spec, other *route.Spec) string {
 	return ""
 }
 
-// topicMap is a route from Kafka to Kafka that chooses each target by the source's topic alone.
-type topicMap struct {
-	input, output *Config
-	topics        topicSelection
-}
-
-func topicMapOf(spec *route.Spec) (m topicMap, ok bool) {
-	m.input, _ = spec.Input.Config.(*Config)
-	m.output, _ = spec.Output.Config.(*Config)
-	if m.input == nil || m.output == nil {
-		return m, false
-	}
-
-	m.topics, _ = parseSelection(m.input.Topic) // validation reports the error
-	return m, m.output.dependsOnlyOnTopic()
-}
-
 // targetOf returns "" for a topic that the route doesn't read.
-func (m topicMap) targetOf(topic string) string {
+func (m *topicMap) targetOf(topic string) string {
 	if topic == "" || !m.topics.has(topic) {
 		return ""
 	}
 
-	return templateToken.ReplaceAllLiteralString(m.output.Topic, topic)
+	return strings.Join(m.textAround, topic)
 }
 
-func (c *Config) sharesBrokerWith(input *Config) bool {
-	written, _ := dial.Config{URL: strings.ToLower(c.URL)}.Brokers() // validation reports the error
-	read, _ := dial.Config{URL: strings.ToLower(input.URL)}.Brokers()
-	return slices.ContainsFunc(written, func(broker string) bool { return slices.Contains(read, broker) })
+func (m *topicMap) writesTo(reader *topicMap) bool {
+	return slices.ContainsFunc(m.writtenBrokers, func(broker string) bool { return slices.Contains(reader.readBrokers, broker) })
 }
 
 // examples returns the names of a selection, and some that its patterns are likely to match.

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -35,7 +38,44 @@ func (s *source) Topics(ctx context.Context, _ []string) (copycheck.Listing, err
 		err = s.refuseCheck("no object there is a part of a Kafka partition", "check the prefix; objects that are named by their time can't be checked")
 	}
 
+	for name, topic := range listing.Topics {
+		if err == nil && !topic.IsReplaced {
+			listing.Topics[name], err = s.withStoredShape(ctx, topic)
+		}
+	}
+
 	return listing, err
+}
+
+// withStoredShape adds the settings and the number of partitions that the first record of the newest part has.
+func (s *source) withStoredShape(ctx context.Context, topic copycheck.Topic) (copycheck.Topic, error) {
+	var newest blob.Object
+	for _, log := range topic.Logs {
+		for _, part := range log.(*checkedLog).parts() {
+			if part.Size > maxEmptyBytes && part.Modified >= newest.Modified {
+				newest = part
+			}
+		}
+	}
+
+	reader, err := s.newPartReader(ctx, 1)
+	if err != nil || newest.Size == 0 {
+		return topic, err
+	}
+
+	reader.open(newest)
+	defer reader.closePart()
+
+	if batch, err := reader.read(ctx); err == nil { // a cursor reports the error
+		settings, _ := batch.Meta(0, backup.KafkaSettings)
+		placement, _ := batch.Meta(0, backup.KafkaPartition)
+		_, count, _ := strings.Cut(string(placement), "/")
+		topic.Settings = kafkatopic.Decode(settings)
+		topic.Partitions, _ = strconv.Atoi(count)
+		batch.Release()
+	}
+
+	return topic, nil
 }
 
 func (s *source) refuseCheck(reason, hint string) error {
@@ -203,7 +243,7 @@ func (l *checkedLog) checkRanges() (findings []copycheck.Finding) {
 			excused = append(excused, connectors.Range{First: before.Last + 1, Last: hole.Last})
 		default:
 			findings = append(findings, l.finding(copycheck.KindMissingPart, hole.First,
-				fmt.Sprintf("the backup lacks the offsets %d to %d, which follow %s, so a restore stops there", hole.First, hole.Last, l.urlOf(previous)),
+				fmt.Sprintf("the backup lacks the offsets %d to %d, which follow %s", hole.First, hole.Last, l.urlOf(previous)),
 				missingAdvice(l.id.String(), hole)+"; nothing is lost if a comparison with the source names no missing record, since earlier releases left such holes for aborted transactions"))
 		}
 

@@ -3,12 +3,13 @@ package objectstore
 import (
 	"context"
 	"fmt"
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/logging"
 	"hash/crc32"
 	"io"
 	"path"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/logging"
 )
 
 // metaChecksum is the metadata with the partChecksum of a part of a backup.
@@ -52,9 +53,9 @@ func (d *summedDownload) Read(p []byte) (int, error) {
 }
 
 // checkPlainPart reads a part once before a restore does, so that no damaged record is written. Compression and
-// encryption have their own checks, and a part without a checksum passes.
+// encryption have their own checks, unless the part was cut to nothing. A part without a checksum passes.
 func (r *reader) checkPlainPart(ctx context.Context, part blob.Object) error {
-	if extension := path.Ext(part.Key); extension != contentExtension(part.Key) {
+	if path.Ext(part.Key) != contentExtension(part.Key) && part.Size > maxEmptyBytes {
 		return nil
 	}
 
@@ -68,7 +69,7 @@ func (r *reader) checkPlainPart(ctx context.Context, part blob.Object) error {
 		return err
 	}
 
-	damage := fmt.Errorf("%s is damaged: it doesn't match the checksum that was stored with it", r.source.selection.urlOf(part.Key))
+	damage := fmt.Errorf("%s is damaged, edited or renamed: it doesn't match the checksum that was stored with it", r.source.selection.urlOf(part.Key))
 	if r.source.config.OnDecodeError == "skip" {
 		r.claim.Log.Warn(damage.Error()+", and is restored as it is (on_decode_error: skip)", logging.Loss)
 		return nil

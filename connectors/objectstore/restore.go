@@ -87,8 +87,10 @@ func (r *reader) continueLog(ctx context.Context) error {
 		return err
 	}
 
-	if err := r.checkPlainPart(ctx, rest[0]); err != nil && !errors.Is(err, blob.ErrChanged) { // the download notices a change too
-		return err
+	for _, part := range append(empty[:len(empty):len(empty)], rest[0]) {
+		if err := r.checkPlainPart(ctx, part); err != nil && !errors.Is(err, blob.ErrChanged) { // the download notices a change too
+			return err
+		}
 	}
 
 	if r.lag.Load() <= 0 { // countRead lowers it

@@ -66,12 +66,12 @@ func (p *partition) findHeads(ctx context.Context) heads {
 	inSource, inTarget := setOf(sourceHead), setOf(targetHead)
 	for {
 		if records := target.window(ctx); inSource.firstIn(records) >= 0 {
-			found := p.alignWindows(sourceHead, records)
+			found := p.alignWindows(sourceHead, records, passed.target)
 			return heads{found.source, found.target + passed.target}
 		}
 
 		if records := source.window(ctx); inTarget.firstIn(records) >= 0 {
-			found := p.alignWindows(records, targetHead)
+			found := p.alignWindows(records, targetHead, 0)
 			return heads{found.source + passed.source, found.target}
 		}
 
@@ -103,16 +103,16 @@ func skipInBounds(ctx context.Context, records *stream, limit int64) (n int64) {
 	return n
 }
 
-// alignWindows finds the heads of two lists that have a record in common.
-func (p *partition) alignWindows(source, target []Record) heads {
+// alignWindows finds the heads of two lists that have a record in common. That of the target follows some older records.
+func (p *partition) alignWindows(source, target []Record, older int64) heads {
 	s, t := setOf(target).firstIn(source), setOf(source).firstIn(target)
 	if n := min(s, t); n > 0 && isSimilar(source[s-n], target[t-n]) {
 		s, t = s-n, t-n
 	}
 
 	// One side may have deleted some of several identical records.
-	if p.source.start > 0 {
-		t += bestShift(target[t:], source[s:])
+	if shift := bestShift(target[t:], source[s:]); older+int64(t+shift) <= p.source.start {
+		t += shift
 	}
 
 	if p.target.start > 0 {
@@ -125,7 +125,12 @@ func (p *partition) alignWindows(source, target []Record) heads {
 // bestShift returns how many of the first records to drop, so that the rest agrees longest with other. It drops only
 // records of the first one's time, since it must not drop a second copy.
 func bestShift(records, other []Record) (best int) {
+	const convincing = 8 // different records in a row
 	longest := equalPrefix(records, other)
+	if len(setOf(records[:longest])) >= convincing {
+		return 0
+	}
+
 	for shift := 1; shift < len(records) && records[shift].Time == records[0].Time; shift++ {
 		// A shift that helps only for a moment would hide two records that are swapped.
 		if n := equalPrefix(records[shift:], other); n > longest && (longest > 0 || n == min(len(records)-shift, len(other))) {

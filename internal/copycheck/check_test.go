@@ -103,17 +103,19 @@ func TestTheFirstDifferenceIsNamed(t *testing.T) {
 		"trimmed and compacted":      {source: "o=1@old k=1 l=1 k=2", target: "- _ l=1 k=2", settings: both, skipped: "1 record at the start of the source"},
 		"once compacted, no key now": {source: "_ k=2 a b", target: "k=1 k=2 b", want: "missing 2"},
 
-		"moved":                         {source: "a b", target: "x a y b z", hasMoved: true, skipped: "2 records of other producers"},
-		"moved and missing":             {source: "a b c", target: "a x c", hasMoved: true, want: "missing 1"},
-		"moved and behind":              {source: "a b c", target: "a x y", hasMoved: true, want: "behind 1"},
-		"moved and repeated":            {source: "a b", target: "a b x b", hasMoved: true, want: "repeated >3"},
-		"moved and replayed":            {source: many(0, far), target: many(0, far) + many(0, far), hasMoved: true, want: "repeated >"},
-		"moved and overwritten":         {source: "l=1 k=1 m=1", target: "l=1 _ m=1 k=9 n=1", settings: compacted, hasMoved: true, skipped: "1 key"},
-		"moved, and stopped early":      {source: "l=1 _ _ m=1 k=2", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "behind 4"},
-		"moved, and missed a tombstone": {source: "l=1 _ _ m=1", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "extra >2"},
-		"once compacted, copy still is": {source: "_ k=2 k=3 k=4", target: "_ _ _ k=4", want: "missing 1"},
-		"compacted, and a copy is lost": {source: "_ k=2 k=3", target: "k=1 k=3", settings: compacted, want: "missing 1"},
-		"moved, key is missing":         {source: "l=1 _ k=1 m=1", target: "l=1 m=0 m=1 n=1", settings: compacted, hasMoved: true, want: "missing 2"},
+		"moved":                           {source: "a b", target: "x a y b z", hasMoved: true, skipped: "2 records of other producers"},
+		"moved and missing":               {source: "a b c", target: "a x c", hasMoved: true, want: "missing 1"},
+		"moved and behind":                {source: "a b c", target: "a x y", hasMoved: true, want: "behind 1"},
+		"moved and repeated":              {source: "a b", target: "a b x b", hasMoved: true, want: "repeated >3"},
+		"moved, and copied twice at once": {source: "- b c d", target: "a b c a b c d", hasMoved: true, want: "repeated >4"},
+		"copied twice at once":            {source: deleted(99) + many(0, 12), target: many(0, 10) + many(0, 12), want: "repeated >10"},
+		"moved and replayed":              {source: many(0, far), target: many(0, far) + many(0, far), hasMoved: true, want: "repeated >"},
+		"moved and overwritten":           {source: "l=1 k=1 m=1", target: "l=1 _ m=1 k=9 n=1", settings: compacted, hasMoved: true, skipped: "1 key"},
+		"moved, and stopped early":        {source: "l=1 _ _ m=1 k=2", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "behind 4"},
+		"moved, and missed a tombstone":   {source: "l=1 _ _ m=1", target: "l=1 _ k=1 m=1 n=1", settings: compacted, hasMoved: true, want: "extra >2"},
+		"once compacted, copy still is":   {source: "_ k=2 k=3 k=4", target: "_ _ _ k=4", want: "missing 1"},
+		"compacted, and a copy is lost":   {source: "_ k=2 k=3", target: "k=1 k=3", settings: compacted, want: "missing 1"},
+		"moved, key is missing":           {source: "l=1 _ k=1 m=1", target: "l=1 m=0 m=1 n=1", settings: compacted, hasMoved: true, want: "missing 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			report := compareLogs(t, logOf(c.source), logOf(c.target), c.settings, Options{HasMoved: c.hasMoved})
@@ -140,6 +142,7 @@ func TestAQuickCheckSeesTheEnds(t *testing.T) {
 		{"- a@old b@old" + numbered("v%d@old", 0, 1000) + "y z", "y z", "missing 1"},
 		{"a b", "- b", "missing 0"},
 		{"a b", "x a b", "extra >0"},
+		{"a b", "a@old b", "changed 0>0"},
 		{"a b", "", "behind 0"},
 		{long + "z", long, "behind 20000"},
 	} {
@@ -342,6 +345,15 @@ func TestAllPartsOfABackupAreRead(t *testing.T) {
 	restore, err := Compare(t.Context(), backup, &testSide{logs: []*testLog{logOf("v0")}}, Options{})
 	if err != nil || summary(restore) != "damaged_part, behind 1" {
 		t.Errorf("with a restore: got %+v, %v", restore, err)
+	}
+}
+
+func TestARestoreMayOnlyCompactLikeItsOriginal(t *testing.T) {
+	for policy, want := range map[string]string{"compact": "", "delete": "missing 0"} {
+		backup := &testSide{logs: []*testLog{logOf("k=1 k=2")}, settings: kafkatopic.Settings{kafkatopic.CleanupPolicy: policy}, isBackup: true}
+		if report, err := Compare(t.Context(), backup, &testSide{logs: []*testLog{logOf("_ k=2")}, settings: compacted}, Options{}); err != nil || summary(report) != want {
+			t.Errorf("%s: got %+v, %v", policy, report, err)
+		}
 	}
 }
 

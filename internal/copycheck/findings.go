@@ -74,7 +74,7 @@ func (w *reporter) undeleted(copied Record) Finding {
 
 func (w *reporter) foreignHead(copied Record) Finding {
 	return w.finding(KindExtra, nil, &copied, w.orMoved(w.keepBoth),
-		"the records from %s on aren't copies of this topic: they are from another producer, or from an earlier topic of this name", w.inTarget(copied))
+		"the first records, such as the one at %s, aren't copies of this topic: they are from another producer, or from an earlier topic of this name", w.inTarget(copied))
 }
 
 func (w *reporter) repeated(copied Record) Finding {

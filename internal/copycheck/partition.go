@@ -12,7 +12,7 @@ import (
 )
 
 // maxTries bounds how often a comparison starts again because retention has overtaken it.
-const maxTries = 3
+const maxTries = 10
 
 // partition compares one partition. One goroutine uses it.
 type partition struct {

@@ -98,20 +98,19 @@ func (p *plan) addTopic(name string, source Topic) {
 	for _, number := range numbers {
 		next := p.addPartition(name, number, source, target)
 		next.retention, next.mayCompact = source.Settings, source.Settings.Compacts()
-		if p.source.IsBackup {
-			next.mayCompact = target.Settings.Compacts()
-		} else if p.target.IsBackup {
+		if p.source.IsBackup || p.target.IsBackup {
 			next.retention = nil // a backup should outlast its source
 		}
 	}
 }
 
-// comparePartitions reports whether records can have kept their partitions. A backup doesn't tell how many its topic had.
+// comparePartitions reports whether records can have kept their partitions.
 func (p *plan) comparePartitions(name string, source, target Topic, all int) bool {
-	hasMore := len(target.Logs) > len(source.Logs) && !p.source.IsBackup
-	counts := fmt.Sprintf("it has %s in the target, but %d in the source", wording.Count(len(target.Logs), "partition"), len(source.Logs))
+	original := max(source.Partitions, len(source.Logs))
+	hasMore := len(target.Logs) > original && (!p.source.IsBackup || source.Partitions > 0)
+	counts := fmt.Sprintf("it has %s in the target, but %d in the source", wording.Count(len(target.Logs), "partition"), original)
 	switch {
-	case len(target.Logs) < all || hasMore && !p.options.HasMoved && hasRecordsBeyond(target, source):
+	case len(target.Logs) < max(all, original) || hasMore && !p.options.HasMoved && hasRecordsBeyond(target, source):
 		p.add(KindTopic, name, "set like_source: true and no partitions on the output; then "+p.recopyAdvice(target), "%s, so its records can't keep their places", counts)
 		return false
 	case hasMore && !p.options.HasMoved:
@@ -139,7 +138,7 @@ func (p *plan) compareSettings(name string, source, target Topic) {
 
 	switch {
 	case p.source.IsBackup:
-		p.add(KindSkipped, name, "", "the settings, since the input is a backup")
+		p.add(KindSkipped, name, "", "the settings, since a backup doesn't have the current ones")
 		return
 	case source.Settings == nil || target.Settings == nil:
 		p.add(KindSkipped, name, "allow DescribeConfigs on both sides", "the settings, which can't be read")

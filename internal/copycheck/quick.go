@@ -28,6 +28,8 @@ func (p *partition) compareEnds(ctx context.Context) {
 	case p.isCompacted() || p.mayHaveExpired(source[0]):
 	case len(target) == 0:
 		p.add(p.behind(source[0]))
+	case source[0].Content != target[0].Content && source[0].Key == target[0].Key && source[0].Value == target[0].Value && p.source.start == 0 && p.target.start == 0:
+		p.add(p.changed(source[0], target[0]))
 	case p.lacksFirst(source, target):
 		p.add(p.missingHead(source[0]))
 	case p.source.start == 0 && source[0].Content != target[0].Content && !p.options.HasMoved && p.target.start == 0:

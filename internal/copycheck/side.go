@@ -35,7 +35,9 @@ type Topic struct {
 	IsReplaced bool
 	// Logs has the partitions by their numbers. A backup lacks those without records.
 	Logs map[int32]Log
-	// Settings is nil if they can't be read. It is nil for a backup, too.
+	// Partitions is their number in the input of a restore, or 0.
+	Partitions int
+	// Settings is nil if they can't be read. Those of a backup may be outdated.
 	Settings kafkatopic.Settings
 }
 

@@ -13,8 +13,14 @@ const Hint = "give the copies a prefix that the other route doesn't read; to fai
 
 // Input is the config of an input whose routes may be mirrors.
 type Input interface {
-	// ReturnedTopic returns a topic that spec would copy, and other would copy back, or "".
-	ReturnedTopic(spec, other *route.Spec) string
+	// DescribeMirror returns nil unless the route chooses each target by the source's topic alone.
+	DescribeMirror(spec *route.Spec) Mirror
+}
+
+// Mirror is a route in a form that is cheap to compare, since a check looks at each pair.
+type Mirror interface {
+	// ReturnedTopic returns a topic that this mirror would copy, and other would copy back, or "".
+	ReturnedTopic(other Mirror) string
 }
 
 // IsMirror reports whether a route may be half of a loop. A step that drops or edits records may break the loop.
@@ -26,19 +32,38 @@ func IsMirror(spec *route.Spec) bool {
 		})
 }
 
-// Check refuses a route if one of the others would copy its records back. It ignores routes that end, since they may have ended already.
-func Check(spec *route.Spec, others []*route.Spec) error {
+func describe(spec *route.Spec) Mirror {
 	if !IsMirror(spec) {
 		return nil
 	}
 
-	for _, other := range others {
-		if other.Name == spec.Name || !IsMirror(other) || other.ExitOnEmpty && other.Schedule == nil {
-			continue
-		}
+	return spec.Input.Config.(Input).DescribeMirror(spec)
+}
 
-		if topic := spec.Input.Config.(Input).ReturnedTopic(spec, other); topic != "" {
-			return fmt.Errorf("route %s mirrors in the opposite direction, so the records of a topic such as %s would go round without end", other.Name, topic)
+// Set has the mirrors that run beside a route.
+type Set struct {
+	names   []string
+	mirrors []Mirror
+}
+
+// NewSet leaves out routes that end, since they may have ended already.
+func NewSet(specs []*route.Spec) *Set {
+	set := &Set{}
+	for _, spec := range specs {
+		if mirror := describe(spec); mirror != nil && (!spec.ExitOnEmpty || spec.Schedule != nil) {
+			set.names, set.mirrors = append(set.names, spec.Name), append(set.mirrors, mirror)
+		}
+	}
+
+	return set
+}
+
+// Check refuses a route if another one would copy its records back.
+func (s *Set) Check(spec *route.Spec) error {
+	mirror := describe(spec)
+	for i := 0; mirror != nil && i < len(s.mirrors); i++ {
+		if topic := mirror.ReturnedTopic(s.mirrors[i]); topic != "" && s.names[i] != spec.Name {
+			return fmt.Errorf("route %s mirrors in the opposite direction, so the records of a topic such as %s would go round without end", s.names[i], topic)
 		}
 	}
 

@@ -129,6 +129,8 @@ func TestABackupAndItsRestoreAreProvedFromAFile(t *testing.T) {
 	fleettest.Must(t, errors.Join(err, os.WriteFile(parts[1], bytes.Replace(good, []byte(`"payload":"`), []byte(`"payload":"x`), 1), 0o600)))
 	expectCtl(t, 1, []string{"verify", orphan, "--backup-only"}, "doesn't match the checksum")
 	expectCtl(t, 1, []string{"run", restore, "--data-dir", filepath.Join(dir, "again")}, "doesn't match the checksum")
+	fleettest.Must(t, os.Truncate(parts[1], 0)) // an empty object would accept a loss
+	expectCtl(t, 1, []string{"run", restore, "--data-dir", filepath.Join(dir, "again")}, "doesn't match the checksum")
 	fleettest.Must(t, os.WriteFile(parts[1], good, 0o600))
 
 	// Only the parts of an earlier topic are checked, and they don't count as equal records.

@@ -18,16 +18,14 @@ import (
 )
 
 // socketPath is in a folder of its own, whose mode keeps other users out from the first moment.
-func socketPath(dir string) string { return filepath.Join(dir, "api", "socket") }
+func socketPath(dir string) string { return filepath.Join(dir, ".mqb-api", "socket") }
 
 // ServeGroups answers the API's calls for consumer groups at a socket in dir. The caller must have opened the state in
 // dir, whose lock proves that a socket there is left over.
 func ServeGroups(dir string, routes *catalog.Catalog) (stop func(), err error) {
 	path := socketPath(dir)
-	if err := os.RemoveAll(filepath.Dir(path)); err != nil {
-		return nil, err
-	}
-
+	_ = os.Remove(path)               // Listen reports one that stays
+	_ = os.Remove(filepath.Dir(path)) // only if it is empty, since dir may have the user's files
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
 		return nil, err
 	}

@@ -73,8 +73,9 @@ func checkStepOrder(list []catalog.Explanation) error {
 // routes that it has.
 func checkMirrors(list []catalog.Explanation) error {
 	specs := lists.Map(list, func(e catalog.Explanation) *route.Spec { return e.Spec })
+	mirrors := mirrorloop.NewSet(specs)
 	for _, spec := range slices.Backward(specs) {
-		if err := mirrorloop.Check(spec, specs); err != nil {
+		if err := mirrors.Check(spec); err != nil {
 			return &catalog.Invalid{Problems: []error{fmt.Errorf("%s: route %s: %w (%s)", spec.Input.Where, spec.Name, err, mirrorloop.Hint)}}
 		}
 	}
