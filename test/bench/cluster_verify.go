@@ -1,17 +1,20 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"time"
 )
 
-// verifyMemories are the values of --memory, in MiB. A process may use programMiB more.
-var verifyMemories = []int{256, 24}
+// verifyMemories are the values of --memory, in MiB. A process may use programMiB more, apart from its code.
+var verifyMemories = []int{128, 24}
 
 const programMiB = 64
 
@@ -54,14 +57,25 @@ func (w *work) measureVerify(ctx context.Context, topics int) error {
 
 func (b *clusterBench) verifyOnce(ctx context.Context, memoryMiB int) (sample, error) {
 	args := []string{"verify", b.filePath("mirror.yaml"), "-o", "json", "--memory", strconv.Itoa(memoryMiB) + "MiB"}
-	cost, err := measureRun(ctx, variant{bin: filepath.Join(b.fenced, "mqbctl"), args: func() []string { return args }})
-	if err != nil {
-		return cost, err
+	cmd := exec.CommandContext(ctx, filepath.Join(b.fenced, "mqbctl"), args...)
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, os.Stderr
+	began := time.Now()
+	if err := cmd.Start(); err != nil {
+		return sample{}, err
+	}
+
+	memory := &memoryWatch{pid: cmd.Process.Pid}
+	stop := repeatEvery(10*time.Millisecond, memory.look)
+	err := cmd.Wait()
+	cost := sample{wall: time.Since(began), rssMiB: memory.peak()}
+	if stop(); err != nil {
+		return cost, fmt.Errorf("verify: %w\n%s", err, &out)
 	}
 
 	// Compacted topics count only their keys.
 	var report struct{ Partitions, Records int }
-	if err := json.Unmarshal([]byte(cost.out), &report); err != nil || report.Partitions != b.Partitions() || report.Records < b.records/2 {
+	if err := json.Unmarshal(out.Bytes(), &report); err != nil || report.Partitions != b.Partitions() || report.Records < b.records/2 {
 		return cost, errors.Join(err, fmt.Errorf("verify has compared %+v of %d records", report, b.records))
 	}
 
@@ -69,7 +83,7 @@ func (b *clusterBench) verifyOnce(ctx context.Context, memoryMiB int) (sample, e
 }
 
 func reportVerify(mirror *clusterMirror, rates [][]float64, peaks []float64) (failed error) {
-	fmt.Printf("\n| program | records/s | times as fast as the mirror | peak RSS MiB |\n|---|---|---|---|\n| mirror | %s | | |\n", spreadOf(mirror.rates))
+	fmt.Printf("\n| program | records/s | times as fast as the mirror | RssAnon MiB |\n|---|---|---|---|\n| mirror | %s | | |\n", spreadOf(mirror.rates))
 	for i, memory := range verifyMemories {
 		var factors []float64
 		for round, rate := range rates[i] {
