@@ -75,7 +75,7 @@ type Claim struct {
 	// Since overrides Late and the input's configuration. Until is set only with Spec.ExitOnEmpty.
 	Times TimeRange
 	// Start is for the built-in inputs.
-	Start seekfrom.Start
+	Start StartRule
 
 	Spec   *route.Spec
 	Budget *message.Budget
@@ -520,3 +520,6 @@ type Range struct{ First, Last int64 }
 
 // Covers reports whether n is inside r.
 func (r Range) Covers(n int64) bool { return r.First <= n && n <= r.Last }
+
+// StartRule refines where a partition without a position begins. Only the built-in Kafka input needs it.
+type StartRule = seekfrom.Start

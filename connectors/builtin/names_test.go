@@ -56,6 +56,7 @@ var otherMeanings = map[string][]string{
 	"actors/steps.go":                    {"dlq"},                               // a kind of step
 	"cmd/mqbctl/internal/demo/":          {"file"},                              // the route of the demo
 	"cmd/mqbctl/internal/copycmd/query":  {"memory"},                            // a flag
+	"cmd/mqbctl/internal/routes/verify":  {"memory"},                            // a flag
 	"cmd/mqbctl/internal/synccmd/":       {"mask"},                              // a key of syncs
 }
 

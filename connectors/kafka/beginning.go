@@ -348,7 +348,7 @@ func (r *reader) warnOfGroupStart(ctx context.Context, offset int64, log offsetR
 		case *Config:
 			return !output.dependsOnlyOnTopic() && !spec.ExitOnEmpty
 		case historyConfig:
-			history := output.OpenHistory(spec)
+			history := openHistory(output, spec)
 			defer history.Close()
 
 			return history.IsEmpty(ctx)

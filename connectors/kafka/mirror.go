@@ -66,7 +66,7 @@ func (s *sink) initMirror() (err error) {
 	input := destination.InputConfig(s.spec)
 	_, s.mirror.isRestore = input.(backupConfig)
 	if stored, ok := input.(historyConfig); ok {
-		s.mirror.history = stored.OpenHistory(s.spec)
+		s.mirror.history = openHistory(stored, s.spec)
 	}
 
 	hasMany := false

@@ -10,7 +10,10 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-var _ mirrorloop.Input = (*Config)(nil)
+var (
+	_ mirrorloop.Input  = (*Config)(nil)
+	_ mirrorloop.Mirror = (*topicMap)(nil)
+)
 
 // topicMap is a route from Kafka to Kafka that chooses each target by the source's topic alone.
 type topicMap struct {
@@ -23,7 +26,7 @@ type topicMap struct {
 }
 
 // DescribeMirror implements mirrorloop.Input.
-func (c *Config) DescribeMirror(spec *route.Spec) mirrorloop.Mirror {
+func (c *Config) DescribeMirror(spec *route.Spec) any {
 	output, isKafka := spec.Output.Config.(*Config)
 	if !isKafka || !output.dependsOnlyOnTopic() {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"maps"
 	"slices"
@@ -22,7 +23,12 @@ import (
 
 // historyConfig is the config of a backup that can be searched for the settings of a topic.
 type historyConfig interface {
-	OpenHistory(spec *route.Spec) backup.History
+	// OpenHistory returns a backup.History, which the method of a public type must not name.
+	OpenHistory(spec *route.Spec) io.Closer
+}
+
+func openHistory(config historyConfig, spec *route.Spec) backup.History {
+	return config.OpenHistory(spec).(backup.History)
 }
 
 // storedShape is what the messages of a restore have said about a topic so far. It never changes.

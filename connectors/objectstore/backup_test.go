@@ -108,7 +108,7 @@ func TestTheHistoryOfABackupHasTheSettingsOfAllParts(t *testing.T) {
 
 	spec, _, err := decodeTestRoute(fmt.Sprintf("{faithful_copy: true, input: {object_store: {url: 'file://%s/'}}, output: {file: {path: /out}}}", r.dir))
 	check(t, err)
-	history := spec.Input.Config.(*Config).OpenHistory(spec)
+	history := spec.Input.Config.(*Config).OpenHistory(spec).(*settingsHistory)
 	defer history.Close()
 
 	most, newest, err := history.Settings(t.Context(), "t")

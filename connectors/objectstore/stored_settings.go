@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"time"
@@ -17,8 +18,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// OpenHistory is called by the Kafka endpoint on the other side of a backup or a restore.
-func (c *Config) OpenHistory(spec *route.Spec) backup.History {
+// OpenHistory is called by the Kafka endpoint on the other side of a backup or a restore. Its result has an internal type.
+func (c *Config) OpenHistory(spec *route.Spec) io.Closer {
 	s := makeSource(c, spec)
 	s.selection, _ = parseSelection(c.URL) // the input reports the error
 	return &settingsHistory{source: s}
@@ -32,6 +33,8 @@ type settingsHistory struct {
 	// decoded lets the samples share their few kafkatopic.Settings.
 	decoded sync.Map
 }
+
+var _ backup.History = (*settingsHistory)(nil)
 
 // settingsSample is what was read of a part. Its settings are nil if it had no record.
 type settingsSample struct {

@@ -13,8 +13,9 @@ const Hint = "give the copies a prefix that the other route doesn't read; to fai
 
 // Input is the config of an input whose routes may be mirrors.
 type Input interface {
-	// DescribeMirror returns nil unless the route chooses each target by the source's topic alone.
-	DescribeMirror(spec *route.Spec) Mirror
+	// DescribeMirror returns a Mirror, which the method of a public type must not name. It returns nil unless the route
+	// chooses each target by the source's topic alone.
+	DescribeMirror(spec *route.Spec) any
 }
 
 // Mirror is a route in a form that is cheap to compare, since a check looks at each pair.
@@ -37,7 +38,8 @@ func describe(spec *route.Spec) Mirror {
 		return nil
 	}
 
-	return spec.Input.Config.(Input).DescribeMirror(spec)
+	mirror, _ := spec.Input.Config.(Input).DescribeMirror(spec).(Mirror)
+	return mirror
 }
 
 // Set has the mirrors that run beside a route.

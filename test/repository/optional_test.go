@@ -25,7 +25,7 @@ var otherInterfaces = []string{
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
 	"growth.Metered",                            // only the built-in steps can stop inside a batch
 	"catalog.divider",                           // only files and buckets are divided by their settings
-	"catalog.failBackInput", "mirrorloop.Input", // only Kafka has mirrors
+	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
 	"idle.Keeper",        // only files can be deleted under a sleeping partition
 	"parts.managedPlace", // only the built-in places have an index
 	"throttle.Pacer",     // only the limiter sets a pace
