@@ -14,13 +14,13 @@ type neighbors struct {
 	// specs has the stored routes, and those of the file in place of their stored versions.
 	specs  []*route.Spec
 	paused map[string]bool
-	// mirrors is made of specs at the first check.
+	// mirrors is made of specs.
 	mirrors *mirrorloop.Set
 }
 
 // findNeighbors decodes all stored routes, unless none of defs names a session or is a mirror.
 func (c *Catalog) findNeighbors(ctx context.Context, defs ...definition) (neighbors, error) {
-	found := neighbors{sessions: sessionHolders{}, paused: map[string]bool{}}
+	found := neighbors{sessions: sessionHolders{}, paused: map[string]bool{}, mirrors: mirrorloop.NewSet(nil)}
 	if !slices.ContainsFunc(defs, func(def definition) bool { return len(def.sessions) > 0 || mirrorloop.IsMirror(def.Spec) }) {
 		return found, nil
 	}
@@ -50,6 +50,7 @@ func (c *Catalog) findNeighbors(ctx context.Context, defs ...definition) (neighb
 		}
 	}
 
+	found.mirrors = mirrorloop.NewSet(found.specs)
 	return found, nil
 }
 
@@ -60,14 +61,11 @@ func hasRoute(defs []definition, name string) bool {
 // forgetMirrorsExcept leaves out the routes that a prune is about to delete.
 func (n *neighbors) forgetMirrorsExcept(defs []definition) {
 	n.specs = slices.DeleteFunc(n.specs, func(spec *route.Spec) bool { return !hasRoute(defs, spec.Name) })
+	n.mirrors = mirrorloop.NewSet(n.specs)
 }
 
 // check refuses a route that would disturb one of its neighbors.
 func (n *neighbors) check(def definition) error {
-	if n.mirrors == nil {
-		n.mirrors = mirrorloop.NewSet(n.specs)
-	}
-
 	if err := n.mirrors.Check(def.Spec); err != nil && !n.paused[def.Spec.Name] {
 		return &Refusal{Route: def.Spec.Name, Reason: err.Error(), Hint: mirrorloop.Hint}
 	}
