@@ -131,6 +131,12 @@ func (p logPair) judge() (r ruling) {
 		r.allowances = append(r.allowances, "the target has older records")
 	}
 
+	// Only its own compaction lets the target lack a record that has a successor.
+	promised := slices.DeleteFunc(slices.Clone(p.source.records), func(r *kgo.Record) bool { return p.target.start > 0 && !p.isPromised(r) })
+	if mayLack := p.target.isCompacted() && p.promises.has("compact"); !mayLack && !isSubsequence(promised, p.target.records) {
+		return ruling{flaw: "the target lacks a replaced record that no compaction of its own explains"}
+	}
+
 	switch {
 	case p.source.isCompacted() && p.target.isCompacted():
 		r.allowances = append(r.allowances, "both are compacted")
