@@ -140,12 +140,16 @@ func (l *life) settle() {
 			}
 
 			var copies []*kgo.Record
-			for _, log := range l.target.view(l.copyOf(topic)).partitions {
+			target := l.target.view(l.copyOf(topic))
+			for _, log := range target.partitions {
 				copies = append(copies, log.records...)
 			}
 
 			for n, unread := range topic.unread {
-				if last := unread[len(unread)-1]; countSame(copies, last) >= countSame(unread, last) {
+				// A shorter retention may delete the copy before this looks. checkWarnings then demands a warning.
+				last := unread[len(unread)-1]
+				hasExpired := n < len(target.partitions) && target.partitions[n].start > 0 && time.Since(last.Timestamp).Milliseconds() > target.settings.limit("retention.ms")
+				if hasExpired || countSame(copies, last) >= countSame(unread, last) {
 					delete(topic.unread, n)
 				} else if !l.route.hasStopped(topic.partitionID(n)) {
 					return false
