@@ -23,8 +23,8 @@ var otherInterfaces = []string{
 	"actors.separateLog",                                  // only Kafka keeps positions apart from the data of a transaction
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
-	"growth.Metered",                            // only the built-in steps can stop inside a batch
-	"catalog.divider",                           // only files and buckets are divided by their settings
+	"growth.Metered",                                                                   // only the built-in steps can stop inside a batch
+	"catalog.divider",                                                                  // only files and buckets are divided by their settings
 	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
 	"idle.Keeper",        // only files can be deleted under a sleeping partition
 	"parts.managedPlace", // only the built-in places have an index
