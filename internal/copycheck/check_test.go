@@ -357,6 +357,22 @@ func TestARestoreMayOnlyCompactLikeItsOriginal(t *testing.T) {
 	}
 }
 
+func TestARestoreNeedsThePartitionsOfItsOriginal(t *testing.T) {
+	for partitions, want := range map[int]string{1: "topic", 2: "", 3: "topic"} {
+		backup := &testSide{logs: []*testLog{logOf("a")}, partitions: partitions, isBackup: true}
+		if report, err := Compare(t.Context(), backup, &testSide{logs: []*testLog{logOf("a"), logOf("")}}, Options{}); err != nil || summary(report) != want {
+			t.Errorf("%d partitions: got %+v, %v", partitions, report, err)
+		}
+	}
+}
+
+func TestNoRetentionExcusesABackup(t *testing.T) {
+	source := &testSide{logs: []*testLog{logOf("a@old b")}, settings: kafkatopic.Usual}
+	if report, err := Compare(t.Context(), source, &testSide{logs: []*testLog{logOf("- b")}, isBackup: true}, Options{}); err != nil || summary(report) != "missing 0" {
+		t.Errorf("got %+v, %v", report, err)
+	}
+}
+
 func TestHashesTellRecordsApart(t *testing.T) {
 	digester := &Digester{ignoredHeaders: []string{"own"}}
 	hash := func(key, value []byte, headers ...string) Content {

@@ -150,14 +150,15 @@ func (c *testCursor) Next(_ context.Context, records []Record) ([]Record, error)
 
 // testSide has the topic t.
 type testSide struct {
-	logs     []*testLog
-	settings kafkatopic.Settings
-	isBackup bool
+	logs       []*testLog
+	settings   kafkatopic.Settings
+	isBackup   bool
+	partitions int
 }
 
 func (s *testSide) Topics(context.Context, []string) (Listing, error) {
 	listing := Listing{Topics: map[string]Topic{}, IsBackup: s.isBackup}
-	topic := Topic{Name: "t", Logs: map[int32]Log{}, Settings: s.settings}
+	topic := Topic{Name: "t", Logs: map[int32]Log{}, Settings: s.settings, Partitions: s.partitions}
 	for number, log := range s.logs {
 		topic.Logs[int32(number)], listing.Topics["t"] = frozenLog{log, log.start, log.end}, topic
 	}
