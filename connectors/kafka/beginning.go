@@ -177,7 +177,13 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 		}
 
 		if now.hasWarned = reason != ""; now.hasWarned {
-			c.claim.Log.Warn(fmt.Sprintf("kafka: topic %s lacks records that its source %s still has: %s %s", c.target, c.source.topic, reason, copyAgainAdvice(c.claim)),
+			// The log leaves out a repeated text, but the loss of another topic with this name is news.
+			name := c.target
+			if now.id != (kadm.TopicID{}) {
+				name += " (id " + now.id.String() + ")"
+			}
+
+			c.claim.Log.Warn(fmt.Sprintf("kafka: topic %s lacks records that its source %s still has: %s %s", name, c.source.topic, reason, copyAgainAdvice(c.claim)),
 				"topic", c.target, logging.Surprise)
 		}
 	}
