@@ -177,6 +177,14 @@ func aMissedTombstoneIsNamed(t *testing.T, n *groupsNode) {
 	})
 	m.start()
 	m.wantWarnings("may keep keys that its source")
+
+	// For a clock that is an hour back, the last record is from the future.
+	source, err := m.writer.copied.findSource(t.Context())
+	succeed(t, err)
+	if copied := *source; !m.sink.mirror.input.mayHaveMissedTombstone(t.Context(), source, 1, &copied, time.Now().Add(-time.Hour)) {
+		t.Error("a time in the future hides the hole")
+	}
+
 	m.startBackup(t.TempDir())
 	m.wantWarnings("the backup may keep keys")
 }

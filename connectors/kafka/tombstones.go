@@ -62,7 +62,12 @@ func (s *source) mayHaveMissedTombstone(ctx context.Context, source *committedLo
 	}
 
 	last, err := copied.lastRecord(ctx)
-	if err != nil || last != nil && now.UnixMilli()-last.Timestamp.UnixMilli() <= config.Amount(kafkatopic.TombstoneTime) {
+	if err != nil {
+		return false
+	}
+
+	// A time in the future doesn't tell when the record was written.
+	if last != nil && !last.Timestamp.After(now) && now.Sub(last.Timestamp).Milliseconds() <= config.Amount(kafkatopic.TombstoneTime) {
 		return false
 	}
 

@@ -98,6 +98,8 @@ func (p logPair) isPromised(r *kgo.Record) bool {
 	return time.Since(r.Timestamp).Milliseconds() <= p.promises.limit("retention.ms") && following < p.promises.limit("retention.bytes")
 }
 
+const lacksReplaced = "the target lacks a replaced record that no compaction of its own explains"
+
 // ruling is the judge's word on a partition.
 type ruling struct {
 	// flaw is empty if the copy is whole.
@@ -134,7 +136,7 @@ func (p logPair) judge() (r ruling) {
 	// Only its own compaction lets the target lack a record that has a successor.
 	promised := slices.DeleteFunc(slices.Clone(p.source.records), func(r *kgo.Record) bool { return p.target.start > 0 && !p.isPromised(r) })
 	if mayLack := p.target.isCompacted() && p.promises.has("compact"); !mayLack && !isSubsequence(promised, p.target.records) {
-		return ruling{flaw: "the target lacks a replaced record that no compaction of its own explains"}
+		return ruling{flaw: lacksReplaced}
 	}
 
 	switch {

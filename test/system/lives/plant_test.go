@@ -222,13 +222,16 @@ func (l *life) checkPlant(p plant, pair topicPair, answer report) {
 		return
 	}
 
-	// Some plants leave a copy whole, such as a repeated record in a compacted topic.
-	if ruling := pair.partition(p.partition).judge(); ruling.flaw == "" || ruling.isHidden {
+	// Some plants leave a copy whole, such as a repeated record in a compacted topic. Writing that topic anew also
+	// removes its holes, which is a flaw of its own, and in another place.
+	if ruling := pair.partition(p.partition).judge(); ruling.flaw == "" || ruling.isHidden || ruling.flaw == lacksReplaced {
 		return
 	}
 
 	l.counts.add("planted: " + p.kind)
-	for _, d := range answer.inPartition(p.topic, p.partition) {
+	// After a difference at the start, verify may name a second one.
+	found := answer.inPartition(p.topic, p.partition)
+	for _, d := range found[:min(1, len(found))] {
 		isInSource := d.SourceOffset != nil && slices.Contains(p.sourceOffsets, *d.SourceOffset)
 		isInTarget := d.TargetOffset != nil && slices.Contains(p.targetOffsets, *d.TargetOffset)
 		isPlaced := map[string]bool{"missing": isInSource, "behind": isInSource, "extra": isInTarget, "repeated": isInTarget}[d.Kind] || isInSource && isInTarget
