@@ -203,7 +203,7 @@ func groupReason(group string) string {
 	return "the route starts at the offsets of group " + group + ", which an earlier reader has left, such as a rehearsal"
 }
 
-// findLack returns why the target lacks records, or "" if there is no evidence of that.
+// findLack returns why the target lacks records, or "" if nothing shows that it does.
 func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, isNewTopic bool) (reason string, err error) {
 	input := c.sink.mirror.input
 	isStart, next := !c.hasStarted.Load(), c.next.Load()

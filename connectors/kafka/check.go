@@ -142,7 +142,7 @@ func (e *endpoint) listForCheck(ctx context.Context, sourceNames map[string]stri
 	return listing, e.addSettings(ctx, listing.Topics)
 }
 
-// listBounds asks again for the partitions that have no leader yet, or another one.
+// listBounds asks again for a partition whose leader is missing or has changed.
 func (e *endpoint) listBounds(ctx context.Context, listing offsetListing, partitions []ledPartition) (offsetResults, error) {
 	client, err := e.sharedClient()
 	if err != nil {

@@ -25,7 +25,7 @@ type partition struct {
 	retention kafkatopic.Settings
 	// mayCompact means that the target may remove records by compaction.
 	mayCompact bool
-	// backup is the side that is a backup, or nil. If isAlone, there is no other side.
+	// backup is the side that is a backup, or nil. isAlone means that it is checked without the other side.
 	backup  *logState
 	isAlone bool
 

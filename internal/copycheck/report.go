@@ -62,7 +62,7 @@ type Report struct {
 	Partitions int  `json:"partitions"`
 	// Records counts those that are equal on both sides, or that a backup has if it was checked alone.
 	Records int64 `json:"records"`
-	// Differences has the first one of each partition, and all of settings and parts.
+	// Differences has the first one of each partition, the next one if that is at its start, and all of settings and parts.
 	Differences []Finding `json:"differences"`
 	Skipped     []Finding `json:"skipped"`
 }
