@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/mirrorloop"
 	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -334,9 +335,7 @@ func (c *copiedPartition) findExpected(ctx context.Context, next, retention int6
 // keepsAllRecords reports whether each record of the input is sure to reach this output as it is.
 func (c *copiedPartition) keepsAllRecords() bool {
 	spec := c.sink.spec
-	return spec.Output.Config == any(c.sink.config) && !slices.ContainsFunc(slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares), func(step route.Middleware) bool {
-		return step.Capabilities().Drops || step.Capabilities().Edits
-	})
+	return spec.Output.Config == any(c.sink.config) && mirrorloop.ChangingStep(spec) == ""
 }
 
 // isComparable reports whether the target's log should have equal copies of the source's records.

@@ -27,10 +27,18 @@ type Mirror interface {
 // IsMirror reports whether a route may be half of a loop. A step that drops or edits records may break the loop.
 func IsMirror(spec *route.Spec) bool {
 	_, ok := spec.Input.Config.(Input)
-	return ok && spec.Enabled && spec.FaithfulCopy &&
-		!slices.ContainsFunc(slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares), func(step route.Middleware) bool {
-			return step.Capabilities().Drops || step.Capabilities().Edits
-		})
+	return ok && spec.Enabled && spec.FaithfulCopy && ChangingStep(spec) == ""
+}
+
+// ChangingStep returns the type of a step that may drop or edit the records of a route, or "".
+func ChangingStep(spec *route.Spec) string {
+	for _, step := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
+		if effects := step.Capabilities(); effects.Drops || effects.Edits {
+			return step.Type
+		}
+	}
+
+	return ""
 }
 
 func describe(spec *route.Spec) Mirror {

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/mirrorloop"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -49,10 +49,8 @@ func Refusal(spec *route.Spec) error {
 		return refuse(spec, "neither side is Kafka")
 	}
 
-	for _, step := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
-		if effects := step.Capabilities(); effects.Drops || effects.Edits {
-			return refuse(spec, "its step %s may change or drop records", step.Type)
-		}
+	if step := mirrorloop.ChangingStep(spec); step != "" {
+		return refuse(spec, "its step %s may change or drop records", step)
 	}
 
 	if err := checkEndpoint(spec, spec.Input, route.Input); err != nil {
