@@ -8,7 +8,7 @@ action=${1:?usage: tools.sh check|install [soak]}
 
 # With PROGRAM:PACKAGE, any such program on the PATH serves.
 needed=(
-  gcc libc6-dev git:git java:default-jre-headless mvn:maven node:nodejs npm:npm python3:python3 python3-venv
+  gcc libc6-dev git:git
   postgresql pgbouncer locales-all mariadb-server redis-server rabbitmq-server mosquitto prometheus
   chromium:chromium fonts-dejavu-core openssl spin systemd zstd lz4
 )
@@ -33,10 +33,20 @@ if [ "$action" = install ] && [ ${#packages[@]} -gt 0 ]; then
 fi
 
 missing=()
-command -v dpkg-query >/dev/null || missing+=("Debian: docker run -it --privileged -v \"\$PWD:/mqb\" -w /mqb golang:1.26-bookworm")
+command -v dpkg-query >/dev/null || missing+=("Debian: docker run -it --privileged -v \"\$PWD:/mqb\" -w /mqb golang:1.27-bookworm")
 [ ${#packages[@]} = 0 ] || missing+=("packages: sudo apt-get install --no-install-recommends ${packages[*]}")
 command -v micromamba >/dev/null ||
   missing+=("micromamba: curl -Ls https://micro.mamba.pm/api/micromamba/linux-64/latest | sudo tar -xj -C /usr/local bin/micromamba")
+
+# Debian's packages of these languages are too old.
+has() { # has VERSION COMMAND...: the first number that the command prints is at least VERSION
+  local wanted=$1 found
+  found=$("${@:2}" 2>/dev/null | grep -oE '[0-9]+(\.[0-9]+)*' | head -n 1) || true
+  [ -n "$found" ] && printf '%s\n' "$wanted" "$found" | sort -CV
+}
+has 25 javac --version && has 26 node --version && has 3.15 python3 --version ||
+  missing+=("Java 25, Node.js 26 and Python 3.15: micromamba create -y -p ~/languages -c conda-forge openjdk=25 nodejs=26 python=3.15, and put ~/languages/bin first on the PATH")
+has 3.10 mvn -B --version || missing+=("Maven 3.10: https://maven.apache.org/install.html")
 [ "$EUID" = 0 ] || missing+=("root, to fill disks and to act as other users: sudo env \"PATH=\$PATH\" make ${2:-test-all}")
 
 if [ ${#missing[@]} -gt 0 ]; then

@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # A test mounts a small disk to fill it. Without an init, killed servers would stay as zombies.
       options: --privileged --init --shm-size 1g
     env:

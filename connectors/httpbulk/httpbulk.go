@@ -297,6 +297,6 @@ func Type() connectors.Type {
 	t.Inputs = []route.Example{{YAML: `http_bulk: {url: "https://h", read: {path: /orders, cursor: {link: true}}}`}}
 	t.Source = func(config any) route.SourceCapabilities { return config.(*Config).Read.capabilities() }
 	t.NewSource = newSource
-	t.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 2.19, Meilisearch 1.5, and stand-ins for other services"}
+	t.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 3.5, Meilisearch 1.5, and stand-ins for other services"}
 	return t
 }

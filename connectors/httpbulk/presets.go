@@ -303,7 +303,7 @@ func ShortTypes() []connectors.Type {
 	embeddings.Manual = connectors.Manual{TestedAgainst: standIn}
 	meilisearch.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "Meilisearch 1.5"}
 	qdrant.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: standIn}
-	elasticsearch.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 2.19 with its security plugin, not against Elasticsearch itself"}
+	elasticsearch.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: "OpenSearch 3.5 with its security plugin, not against Elasticsearch itself"}
 	typesense.Manual = connectors.Manual{Guide: "search.md", TestedAgainst: standIn}
 
 	return []connectors.Type{chat, embeddings, meilisearch, qdrant, elasticsearch, typesense}

@@ -9,8 +9,8 @@ import (
 
 // The versions that test/servers pins. The second has those of ESLint and TypeScript.
 const (
-	axeVersion          = "4.14.1"
-	scriptChecksVersion = "9.39.5-5.9.3"
+	axeVersion          = "4.14.2"
+	scriptChecksVersion = "10.17.0-7.1.2"
 )
 
 // Chromium returns the path of the browser.

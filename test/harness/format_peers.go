@@ -1,7 +1,6 @@
 package harness
 
 import (
-	"os/exec"
 	"slices"
 	"testing"
 )
@@ -10,28 +9,25 @@ import (
 // wire format of schema registries.
 func FormatPeers(t testing.TB) string {
 	t.Helper()
-	return PythonProgram(t, "format-peers-1", "python", "pyarrow==27.0.0", "duckdb==2.0.1", "pytz==2026.6", "fastavro==1.14.0",
+	return PythonProgram(t, "format-peers-2", "python", "pyarrow==27.0.0", "duckdb==2.0.1", "pytz==2026.6", "fastavro==1.16.0",
 		"confluent-kafka[avro,protobuf,json,schemaregistry]==2.16.2", "protobuf==7.37.1")
 }
 
 var framePackages = []string{
-	"pandas==3.1.2", "numpy==2.4.6", "polars==2.2.0", "pyarrow==27.0.0", "duckdb==2.0.1", "pytz==2026.6", "psycopg[binary]==3.3.11",
+	"pandas==3.1.2", "numpy==2.6.0", "polars==2.2.0", "pyarrow==27.0.0", "duckdb==2.0.1", "pytz==2026.6", "psycopg[binary]==3.3.11",
 }
 
 // FramePeers returns a Python that has pandas, polars, pyarrow, DuckDB and psycopg.
 func FramePeers(t testing.TB) string {
 	t.Helper()
-	return framePython(t, "frame-peers-1")
+	return framePython(t, "frame-peers-2")
 }
 
 // SparkPeer is FramePeers with pyspark. Spark is large and slow, so use it only with the build tag soak.
 func SparkPeer(t testing.TB) string {
 	t.Helper()
-	if _, err := exec.LookPath("java"); err != nil {
-		Install(t, "default-jre-headless")
-	}
-
-	return framePython(t, "spark-peer-1", "pyspark==4.3.0")
+	NeedPrograms(t, "java")
+	return framePython(t, "spark-peer-2", "pyspark==4.3.0")
 }
 
 // framePython leaves compiling to the first import, because tests use few of the modules.

@@ -83,3 +83,16 @@ func notInstalled(packages []string) (missing []string) {
 
 	return missing
 }
+
+// NeedPrograms fails the test unless the programs are on the PATH. It is for the languages whose versions
+// test/tools.sh checks, since Debian's packages of them are too old.
+func NeedPrograms(t testing.TB, names ...string) {
+	t.Helper()
+	needServers(t)
+
+	for _, name := range names {
+		if _, err := exec.LookPath(name); err != nil {
+			t.Fatalf("harness: %v (test/tools.sh check says how to install it)", err)
+		}
+	}
+}

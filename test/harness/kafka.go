@@ -242,7 +242,7 @@ func downloadKafka(dir string) error {
 
 	for _, tool := range []string{"java", "mvn"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			return fmt.Errorf("kafka needs java 17 and mvn (Debian: default-jre-headless, maven): %w", err)
+			return fmt.Errorf("kafka needs java and mvn (test/tools.sh check says how to install them): %w", err)
 		}
 	}
 

@@ -10,9 +10,7 @@ import (
 // installNPM installs the packages that test/servers/NAME pins, and returns their node_modules.
 func installNPM(t testing.TB, name, version string) string {
 	t.Helper()
-	if _, err := exec.LookPath("npm"); err != nil {
-		Install(t, "nodejs", "npm")
-	}
+	NeedPrograms(t, "npm")
 
 	return filepath.Join(Cached(t, name+"-"+version, func(dir string) error {
 		module, err := serverModule(name)

@@ -28,7 +28,7 @@ const (
 )
 
 const (
-	openSearchVersion = "2.19.1"
+	openSearchVersion = "3.5.0"
 	openSearchOwner   = "nobody" // it refuses to run as root
 )
 
@@ -72,7 +72,7 @@ func openSearchCommand(_ string, s *Server) Spec {
 	return Spec{
 		Path: "java", User: openSearchOwner,
 		Args: []string{
-			"-Xmx300m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.security.manager=allow", "-Dlog4j2.disable.jmx=true",
+			"-Xmx300m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-javaagent:" + s.Dir + "/agent/opensearch-agent.jar", "-Dlog4j2.disable.jmx=true",
 			"-Djava.io.tmpdir=" + s.Dir + "/tmp", "-Dopensearch.path.home=" + s.Dir, "-Dopensearch.path.conf=" + s.Dir + "/config",
 			"-Dopensearch.distribution.type=tar", "-cp", s.Dir + "/lib/*", "org.opensearch.bootstrap.OpenSearch",
 		},
@@ -98,6 +98,7 @@ func installOpenSearch(t testing.TB) string {
 		defer plugin.Close()
 
 		return errors.Join(
+			os.CopyFS(dir+"/agent", os.DirFS(installed+"/agent")),
 			os.CopyFS(dir+"/lib", os.DirFS(installed+"/lib")),
 			os.CopyFS(dir+"/modules/transport-netty4", os.DirFS(installed+"/modules/transport-netty4")),
 			os.CopyFS(dir+"/modules/reindex", os.DirFS(installed+"/modules/reindex")),
@@ -158,7 +159,6 @@ func openSearchConfig(node *Identity, s *Server) (map[string]string, error) {
 		"internal_users": fmt.Sprintf("%s: {hash: %[3]q}\n%[2]s: {hash: %[3]q}\n", OpenSearchAdmin, OpenSearchGuest, hash),
 		"roles_mapping":  "all_access: {users: [" + OpenSearchAdmin + "]}\n",
 		"allowlist":      "config: {enabled: false}\n",
-		"whitelist":      "config: {enabled: false}\n",
 		"action_groups":  "", "nodes_dn": "", "roles": "", "tenants": "",
 	} {
 		files["opensearch-security/"+name+".yml"] = fmt.Sprintf("_meta: {type: %s, config_version: 2}\n%s", strings.ReplaceAll(name, "_", ""), text)

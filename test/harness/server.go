@@ -154,11 +154,7 @@ func goBuild(module string, args ...string) error {
 // classpath.
 func JavaClasspath(t testing.TB, name, version string) string {
 	t.Helper()
-	for _, tool := range []string{"java", "mvn"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			Install(t, "default-jre-headless", "maven")
-		}
-	}
+	NeedPrograms(t, "java", "mvn")
 
 	return filepath.Join(Cached(t, name+"-"+version, func(dir string) error {
 		module, err := serverModule(name)
@@ -175,11 +171,8 @@ func JavaClasspath(t testing.TB, name, version string) string {
 // environment of their own, and returns the path of one of their programs. args go to pip.
 func PythonProgram(t testing.TB, name, program string, args ...string) string {
 	t.Helper()
-	if _, err := exec.LookPath("python3"); err != nil {
-		Install(t, "python3")
-	}
+	NeedPrograms(t, "python3")
 
-	Install(t, "python3-venv")
 	return filepath.Join(cachedInPlace(t, name, func(dir string) error {
 		if err := runQuietly(exec.Command("python3", "-m", "venv", dir)); err != nil {
 			return err

@@ -17,7 +17,7 @@ func enterModule(t *testing.T, files map[string]string) {
 	t.Chdir(t.TempDir())
 	*eventsDir = ""
 
-	files["go.mod"] = "module example.com/m\ngo 1.26\n"
+	files["go.mod"] = "module example.com/m\ngo 1.27\n"
 	for path, text := range files {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)

@@ -15,7 +15,7 @@ func TestAMachineWithoutToolsHearsOfAllAtOnce(t *testing.T) {
 		t.Errorf("the check has passed:\n%s", out)
 	}
 
-	for _, want := range []string{"Debian: docker run", "apt-get install", " maven ", " postgresql ", "micromamba: curl"} {
+	for _, want := range []string{"Debian: docker run", "apt-get install", "Java 25", "Maven 3.10", " postgresql ", "micromamba: curl"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("no %q in:\n%s", want, out)
 		}

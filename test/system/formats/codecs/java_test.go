@@ -24,9 +24,7 @@ func TestSchemasThatJavaAcceptsKeepTheirValues(t *testing.T) {
 		t.Fatal("pyspark has no jars")
 	}
 
-	if _, err := exec.LookPath("javac"); err != nil {
-		harness.Install(t, "default-jdk-headless")
-	}
+	harness.NeedPrograms(t, "javac")
 
 	var log strings.Builder
 	java := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8",

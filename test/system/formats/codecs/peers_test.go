@@ -74,7 +74,7 @@ func exchange(t *testing.T, python, script string, convert func(folder)) {
 func TestAvroWithFastavro(t *testing.T) {
 	t.Parallel()
 	// fastavro needs the other two for snappy and zstandard.
-	python := harness.PythonProgram(t, "avro-peer-1", "python", "fastavro==1.14.0", "cramjam==2.15.1", "backports.zstd==1.9.0; python_version < '3.14'")
+	python := harness.PythonProgram(t, "avro-peer-2", "python", "fastavro==1.16.0", "cramjam==2.16.0")
 
 	exchange(t, python, "testdata/avro_peer.py", func(f folder) {
 		file := bytes.NewReader(f.read("peer.avro"))

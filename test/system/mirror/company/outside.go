@@ -30,9 +30,7 @@ type Client []string
 // Java returns Kafka's own client.
 func Java(t testing.TB) Client {
 	t.Helper()
-	if _, err := exec.LookPath("javac"); err != nil {
-		harness.Install(t, "default-jdk-headless")
-	}
+	harness.NeedPrograms(t, "javac")
 
 	jars, _ := harness.KafkaFiles(t)
 	dir := t.TempDir()
