@@ -36,10 +36,10 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 VULNDB_VERSION ?= v0.0.0-20261105234957-e22db6528018
 # An installed golangci-lint serves as well: make lint GOLANGCI=golangci-lint
 # Avoid 2.12, which conda-forge has: its cache gives findings the paths of another checkout, so exceptions don't match.
-GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # An installed goreleaser serves as well, and saves minutes: make release GORELEASER=goreleaser
-GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
+GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.20.7
 # A package needs a version that starts with a number, also before the first tag.
 RELEASE = $(if $(filter v%,$(VERSION)),$(VERSION:v%=%),0.0.0-$(VERSION))
 DIST ?= dist

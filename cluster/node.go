@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/events"
@@ -314,7 +314,7 @@ func (n *Node) stopHard(ctx context.Context, runner Runner) {
 // It retries until ctx ends, because the coordinator may start later. It refuses a cluster of a
 // newer format, and prepares one of an earlier release.
 func (n *Node) clusterUID(ctx context.Context) (string, error) {
-	return backoff.Retry(ctx, func() (string, error) {
+	return wait.Retry(ctx, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		err := n.keys.CheckFormat(ctx, n.cfg.Coordinator)

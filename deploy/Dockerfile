@@ -1,6 +1,6 @@
 # A node and its tool: two static programs and nothing else. Roots for TLS and time
 # zones are inside them. `docker compose up --build` compiles them here.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
 	"github.com/mqbridge/mqb/internal/wait"

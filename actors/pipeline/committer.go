@@ -6,12 +6,13 @@ import (
 	"maps"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -176,7 +177,7 @@ func (c *checkpointState) retryCommit(ctx context.Context, next, held checkpoint
 	c.out.Claim.Log.Warn("commit failed, retrying", "error", err)
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval, pace.MaxInterval = commitRetry, commitRetryMax
-	return backoff.Retry(ctx, func() (checkpoint.Record, error) {
+	return wait.Retry(ctx, func() (checkpoint.Record, error) {
 		if err := c.out.Claim.Gate(); err != nil {
 			return held, backoff.Permanent(err)
 		}

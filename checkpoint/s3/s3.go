@@ -17,12 +17,13 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	api "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
 	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -196,7 +197,7 @@ func (s *Store) Swap(ctx context.Context, key string, expected uint64, rec check
 	defer cancel()
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval = 5*time.Millisecond, 500*time.Millisecond
-	_, err = backoff.Retry(ctx, func() (struct{}, error) {
+	_, err = wait.Retry(ctx, func() (struct{}, error) {
 		err := s.putRecord(ctx, key, expected, rec.Version, body)
 		if dial.Status(err) == http.StatusConflict {
 			// The request collided with another one and had no effect. Read the record again and retry.

@@ -13,10 +13,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/lease/etcd"
 	"github.com/mqbridge/mqb/lease/raft"
@@ -106,7 +107,7 @@ func openCoordinator(ctx context.Context, c *Config, a *nodeAccess, l net.Listen
 
 // openEtcd retries until etcd answers, since nodes and etcd may start at the same time.
 func openEtcd(ctx context.Context, o etcd.Options, log *slog.Logger) (*etcd.Coordinator, error) {
-	return backoff.Retry(ctx, func() (*etcd.Coordinator, error) {
+	return wait.Retry(ctx, func() (*etcd.Coordinator, error) {
 		c, err := etcd.Open(ctx, o)
 		switch {
 		case err == nil:

@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/checkpoint"
@@ -406,7 +406,7 @@ func (n *Node) Apply(ctx context.Context, routes []byte, options catalog.ApplyOp
 		options.LookupEnv = os.LookupEnv
 	}
 
-	return backoff.Retry(ctx, func() ([]catalog.Result, error) {
+	return wait.Retry(ctx, func() ([]catalog.Result, error) {
 		if n.ctx.Err() != nil {
 			return nil, backoff.Permanent(cluster.ErrStopped)
 		}

@@ -10,13 +10,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // topicSettings is what a writer has found out about a topic.
@@ -324,7 +325,7 @@ func (s *sink) createTopic(ctx context.Context, topic string, partitions int32, 
 func (s *sink) awaitLeaders(ctx context.Context, topic string, partitions int32) (topicInfo, error) {
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval = 10 * time.Millisecond
-	return backoff.Retry(ctx, func() (topicInfo, error) {
+	return wait.Retry(ctx, func() (topicInfo, error) {
 		info, err := s.describeNamed(ctx, topic)
 		if err == nil && len(info.leaders) < int(partitions) {
 			err = s.wrapTopicError(topic, "create topic", kerr.LeaderNotAvailable)

@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // SwitchError says why a switch has failed, and where applications can write now.
@@ -32,7 +33,7 @@ func insist(ctx context.Context, step func(context.Context) error) (err error) {
 
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval, pace.Multiplier = 100*time.Millisecond, 2
-	_, _ = backoff.Retry(ctx, func() (struct{}, error) {
+	_, _ = wait.Retry(ctx, func() (struct{}, error) {
 		err = step(ctx)
 		return struct{}{}, unlessPermanent(err)
 	}, backoff.WithBackOff(pace), backoff.WithMaxTries(insistTries))

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/mqbridge/mqb/internal/wait"

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/mqbridge/mqb/internal/wait"

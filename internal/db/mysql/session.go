@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
+
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // lockName returns the name of the lock that identifies a session. The name is random,
@@ -97,7 +99,7 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 	poll.InitialInterval, poll.MaxInterval = 2*time.Millisecond, 100*time.Millisecond
 	// Repeat KILL until the session is gone: it is only a request, and a rollback takes
 	// time. The server ends the transaction before it releases the session's lock.
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	_, err := wait.Retry(ctx, func() (struct{}, error) {
 		var holder sql.NullInt64
 		err := db.QueryRowContext(ctx, `SELECT IS_USED_LOCK(?)`, lockName(token)).Scan(&holder)
 		switch {

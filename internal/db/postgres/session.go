@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	"github.com/jackc/pgx/v5"
+
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // Querier is a connection or a pool.
@@ -70,7 +72,7 @@ func EndSession(ctx context.Context, db Querier, session string) error {
 	poll.InitialInterval, poll.MaxInterval = 2*time.Millisecond, 100*time.Millisecond
 	// Repeat the signal until the session is gone: it is only a request, and a rollback
 	// takes time.
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	_, err := wait.Retry(ctx, func() (struct{}, error) {
 		var signalled bool
 		err := db.QueryRow(ctx, query, args...).Scan(&signalled)
 		switch {

@@ -46,7 +46,7 @@ func buildShop(t *testing.T) string {
 	// In a workspace, the packages of mqb come from the build cache.
 	module, version := filepath.Join(dir, "shop"), strings.TrimPrefix(strings.Fields(runtime.Version())[0], "go")
 	fleettest.Must(t, os.CopyFS(module, os.DirFS(shopSource)))
-	fleettest.Write(t, module, "go.mod", "module example.com/shop\n\ngo 1.26.0\n")
+	fleettest.Write(t, module, "go.mod", "module example.com/shop\n\ngo 1.27.0\n")
 	work := fleettest.Write(t, module, "go.work", fmt.Sprintf("go %s\n\nuse (\n\t.\n\t%q\n)\n", version, root))
 
 	build := exec.Command("go", "build", "-ldflags=-w", "-tags", fleettest.Hooks, "-o", filepath.Join(dir, "mqbd"), ".")

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
@@ -26,6 +26,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -229,7 +230,7 @@ func RetryUnreachable[T any](ctx context.Context, l *LocalRun, name, side string
 	pause.MaxInterval = silenceLimit // so that the last try is close to the deadline
 	var last error
 	started, warned := time.Now(), l.Level.Level() <= slog.LevelWarn
-	v, err := backoff.Retry(deadline, func() (T, error) {
+	v, err := wait.Retry(deadline, func() (T, error) {
 		v, err := ask(deadline)
 		if err != nil {
 			if !isUnreachable(err) {

@@ -35,6 +35,9 @@ type History struct {
 	domains map[uint32]GTID
 }
 
+// untagged is the only tag in a History, since a GTID has no place for another.
+var untagged gomysql.Tag
+
 // ParseHistory reads a GTID set of MySQL, or a GTID position of MariaDB.
 func ParseHistory(text string, isMariaDB bool) (h History, err error) {
 	text = strings.ReplaceAll(text, "\n", "")
@@ -45,6 +48,12 @@ func ParseHistory(text string, isMariaDB bool) (h History, err error) {
 		}
 
 		h.mysql = set.(*gomysql.MysqlGTIDSet)
+		for _, byTag := range *h.mysql {
+			if _, isPlain := byTag[untagged]; !isPlain || len(byTag) > 1 {
+				return History{}, fmt.Errorf("the GTID set %q: GTIDs with a tag are not supported", text)
+			}
+		}
+
 		return h, nil
 	}
 
@@ -101,19 +110,9 @@ func (h History) Has(g GTID) bool {
 		return h.domains[g.domain].number >= g.number
 	}
 
-	for _, set := range h.mysql.Sets {
-		if set.SID != g.server {
-			continue
-		}
-
-		for _, interval := range set.Intervals {
-			if interval.Start <= int64(g.number) && int64(g.number) < interval.Stop {
-				return true
-			}
-		}
-	}
-
-	return false
+	return slices.ContainsFunc((*h.mysql)[g.server][untagged], func(interval gomysql.Interval) bool {
+		return interval.Start <= int64(g.number) && int64(g.number) < interval.Stop
+	})
 }
 
 // Contains reports whether all transactions of another history are in this one.
@@ -141,8 +140,8 @@ func (h History) Count() (n int64) {
 		return n
 	}
 
-	for _, set := range h.mysql.Sets {
-		for _, interval := range set.Intervals {
+	for _, byTag := range *h.mysql {
+		for _, interval := range byTag[untagged] {
 			n += interval.Stop - interval.Start
 		}
 	}

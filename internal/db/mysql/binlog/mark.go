@@ -110,9 +110,9 @@ func (h History) Ends() (ends []GTID) {
 		return slices.Collect(maps.Values(h.domains))
 	}
 
-	for _, set := range h.mysql.Sets {
-		if n := len(set.Intervals); n > 0 {
-			ends = append(ends, GTID{server: set.SID, number: uint64(set.Intervals[n-1].Stop - 1)})
+	for server, byTag := range *h.mysql {
+		if intervals := byTag[untagged]; len(intervals) > 0 {
+			ends = append(ends, GTID{server: server, number: uint64(intervals[len(intervals)-1].Stop - 1)})
 		}
 	}
 
@@ -129,6 +129,18 @@ func (h History) Without(g GTID) History {
 		return h
 	}
 
-	h.mysql.MinusSet(gomysql.NewUUIDSet(g.server, gomysql.Interval{Start: int64(g.number), Stop: int64(g.number) + 1}))
+	var rest gomysql.IntervalSlice
+	for _, interval := range (*h.mysql)[g.server][untagged] {
+		before := gomysql.Interval{Start: interval.Start, Stop: min(interval.Stop, int64(g.number))}
+		after := gomysql.Interval{Start: max(interval.Start, int64(g.number)+1), Stop: interval.Stop}
+		rest = append(rest, before, after)
+	}
+
+	if rest = slices.DeleteFunc(rest, func(interval gomysql.Interval) bool { return interval.Start >= interval.Stop }); len(rest) > 0 {
+		(*h.mysql)[g.server][untagged] = rest
+	} else {
+		delete(*h.mysql, g.server)
+	}
+
 	return h
 }

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cenkalti/backoff/v5"
+	"github.com/cenkalti/backoff/v6"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // Slot is a logical replication slot, which may not exist.
@@ -107,7 +108,7 @@ const slotTimeout = 10 * time.Second
 func (s Slot) whenFree(ctx context.Context, conn *pgx.Conn, use func() error) error {
 	pace := backoff.NewExponentialBackOff()
 	pace.InitialInterval, pace.MaxInterval = 5*time.Millisecond, 200*time.Millisecond
-	_, err := backoff.Retry(ctx, func() (struct{}, error) {
+	_, err := wait.Retry(ctx, func() (struct{}, error) {
 		err := s.endReader(ctx, conn)
 		if err == nil {
 			err = use()

@@ -1,6 +1,6 @@
 module github.com/mqbridge/mqb/test/bench/peers/benthos
 
-go 1.26.0
+go 1.27.0
 
 require github.com/redpanda-data/benthos/v4 v4.60.0
 
