@@ -30,7 +30,7 @@ type key struct {
 
 func newKey(t *testing.T, kind nkeys.PrefixByte) key {
 	t.Helper()
-	pair, err := nkeys.CreatePair(kind)
+	pair, err := nkeys.CreatePair(kind, nkeys.AlgEd25519)
 	if err != nil {
 		t.Fatal(err)
 	}
