@@ -111,7 +111,7 @@ func Parse(rawURL string, opt Options) (*Config, error) {
 	}
 
 	config := &Config{pool: pool, options: opt}
-	if err := cmp.Or(takeClientParameters(cfg, opt.Access), config.useIAM()); err != nil {
+	if err := cmp.Or(CheckParameters(rawURL), takeClientParameters(cfg, opt.Access), config.useIAM()); err != nil {
 		return nil, fmt.Errorf("postgres: %w", err)
 	}
 
@@ -185,13 +185,14 @@ func limitAccess(cfg *pgx.ConnConfig, rules *access.Rules, rawURL string) {
 		return
 	}
 
+	// With a nil list, the driver would load the files that it has found.
 	if cfg.TLSConfig != nil {
-		cfg.TLSConfig.Certificates = nil
+		cfg.TLSConfig.Certificates = []tls.Certificate{}
 	}
 
 	for _, fallback := range cfg.Fallbacks {
 		if fallback.TLSConfig != nil {
-			fallback.TLSConfig.Certificates = nil
+			fallback.TLSConfig.Certificates = []tls.Certificate{}
 		}
 	}
 }

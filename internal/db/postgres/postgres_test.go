@@ -63,6 +63,7 @@ func TestParametersThatCannotBeHonouredAreRefusedByName(t *testing.T) {
 		"gssencmode=require":                           "gssencmode is not supported (use disable or prefer)",
 		"load_balance_hosts=random":                    "load_balance_hosts",
 		"sslcompression=1":                             "sslcompression",
+		"sslcertmode=disable":                          "sslcertmode",
 		"sslcrl=revoked.pem":                           "sslcrl is not supported",
 		"oauth_client_secret=hunter2":                  "oauth_client_secret",
 		"keepalives_idle=soon":                         "keepalives_idle must be a number",
