@@ -181,7 +181,7 @@ func (c *logCursor) digest(client *kgo.Client, got *kmsg.FetchResponseTopicParti
 	}
 
 	result, next := kgo.ProcessFetchPartition(options, got, &unpacked, unpacked.countBatch)
-	if result.Err != nil && !errors.Is(result.Err, errEnough) {
+	if isUnpackFailure(result.Err, got.RecordBatches) {
 		return records, connectors.Permanent(result.Err, "")
 	}
 

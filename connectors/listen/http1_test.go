@@ -179,6 +179,7 @@ func TestHeadersAreLimitedInSizeAndTime(t *testing.T) {
 
 	const head = "GET / HTTP/1.1\r\nHost: h\r\nX: "
 	dial(t, e).expect(head+strings.Repeat("x", 63<<10)+"\r\n\r\n", "200 GET")
+	dial(t, e).expect(head+strings.Repeat("x\r\nX: ", 2000)+"x\r\n\r\n", "200 GET")
 	dial(t, e).expect(head+strings.Repeat("x", 80<<10)+"\r\n\r\n", "431 431 Request Header Fields Too Large")
 
 	e = endpoint(t, "a", "")

@@ -207,11 +207,12 @@ func (p *port) startServer(config *tls.Config, log *slog.Logger) error {
 	}
 
 	s.http = http.Server{
-		Handler:           withGrace(s),
-		ReadHeaderTimeout: p.settings.HeaderTimeout,
-		IdleTimeout:       idleTimeout,
-		MaxHeaderBytes:    maxHeaderBytes,
-		ConnState:         noteState,
+		Handler:             withGrace(s),
+		ReadHeaderTimeout:   p.settings.HeaderTimeout,
+		IdleTimeout:         idleTimeout,
+		MaxHeaderBytes:      maxHeaderBytes,
+		MaxHeaderValueCount: maxHeaderBytes, // only their size is limited
+		ConnState:           noteState,
 		ConnContext: func(ctx context.Context, raw net.Conn) context.Context {
 			return context.WithValue(ctx, connKey{}, unwrap(raw))
 		},

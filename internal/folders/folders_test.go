@@ -49,6 +49,7 @@ func TestTheFolderOfARecord(t *testing.T) {
 		{"v", "", `"NULL"`, "v=%4EULL/"},
 		{"v", "", `9007199254740993`, "v=9007199254740993/"},
 		{"v.city", "", `{"city":"S\u00e3o Paulo"}`, "city=São%20Paulo/"},
+		{"v", "", "\"\U0001F600\U0001FAE9\"", "v=\U0001F600%F0%9F%AB%A9/"},
 		{"v", "", `"../a=b%\n.."`, "v=..%2Fa%3Db%25%0A.%2E/"},
 
 		{"day(v)", "", `"2026-02-30"`, `folders: field v has the value "2026-02-30", which is not a time`},

@@ -232,7 +232,7 @@ func (s *sqlStore) Load(ctx context.Context, keys []string) (map[string]Value, e
 		var expired bool
 		rows := s.selectRows(ctx, s.db, `id, data, version, expires_at > 0 AND expires_at <= `+s.now, "", chunk)
 		err := rows.Each([]any{&key, &value.Data, &value.Version, &expired}, func() {
-			if expired {
+			if expired || len(value.Data) == 0 {
 				value.Data = nil
 			}
 

@@ -166,6 +166,10 @@ func (c *cell) appendText(dst, text []byte) []byte {
 		return append(hex.AppendEncode(append(dst, '"'), text), '"')
 	case c.column.Type == message.TypeJSON && jsontext.Valid(text):
 		return append(dst, text[jsontext.SkipSpace(text, 0):]...)
+	case c.column.Type == message.TypeInt:
+		if longer, isNumber := jsontext.AppendHugeUint(dst, text); isNumber {
+			return longer
+		}
 	}
 
 	return jsontext.AppendString(dst, text)

@@ -84,6 +84,8 @@ func (f *dateFormat) appendText(dst []byte, t time.Time) []byte {
 			dst = append(dst, item.text...)
 		case 'f':
 			dst = appendFraction(dst, t, item.text)
+		case 'e': // %-e has always been padded too
+			dst = strftime.AppendFormat(dst, "%e", t)
 		default:
 			dst = strftime.AppendFormat(dst, item.text, t)
 		}

@@ -303,3 +303,14 @@ func env(pairs ...string) expr.LookupEnv {
 		return "", false
 	}
 }
+
+// Hazard: Python writes NaN into JSON, and a reader that doesn't know the word takes the next name for its value.
+func TestAFieldAfterANaNKeepsItsValue(t *testing.T) {
+	t.Parallel()
+	for selector, want := range map[string]string{"a": "NaN", "b": "5", "c": "Infinity"} {
+		tpl, _ := expr.CompileTemplate("${payload:" + selector + "}")
+		if v, ok := tpl.Value(one(`{"a":NaN,"b":5,"c":Infinity}`), 0, ""); !ok || v.Raw != want {
+			t.Errorf("%s: got %q, %v", selector, v.Raw, ok)
+		}
+	}
+}

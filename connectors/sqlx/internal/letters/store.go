@@ -199,7 +199,7 @@ func scanLetter(rows *sql.Rows, more ...any) (*letter.Letter, error) {
 		return nil, err
 	}
 
-	if metadata != nil {
+	if len(metadata) > 0 {
 		if err := json.Unmarshal(metadata, &l.Metadata); err != nil {
 			return nil, fmt.Errorf("the metadata of row %q is not an object of strings (fix or delete the row)", l.ID)
 		}

@@ -203,6 +203,12 @@ func appendValue(dst []byte, value any, typ string) []byte {
 			return append(dst, v...)
 		}
 
+		if typ == "UNSIGNED BIGINT" {
+			if longer, isNumber := jsontext.AppendHugeUint(dst, v); isNumber {
+				return longer
+			}
+		}
+
 		return jsontext.AppendString(dst, bytes.ToValidUTF8(v, []byte("\uFFFD")))
 	}
 

@@ -141,7 +141,7 @@ func resultType(field *sql.ColumnType) string {
 	name := strings.ToLower(field.DatabaseTypeName())
 	digits, scale, _ := field.DecimalSize()
 	switch name {
-	case "decimal": // the driver takes one digit for a sign, which an unsigned column lacks
+	case "decimal": // earlier releases have created columns with one spare digit
 		return fmt.Sprintf("decimal(%d,%d)", min(digits+1, 65), min(scale, 30))
 	case "time", "datetime", "timestamp":
 		return fmt.Sprintf("%s(%d)", name, min(scale, 6))

@@ -86,6 +86,11 @@ func (r *Row) addSelected(c *Column, sent []byte) error {
 		r.text = jsontext.AppendCompact(r.text, sent)
 	case c.Type == gomysql.MYSQL_TYPE_NEWDECIMAL:
 		r.text = jsontext.AppendString(r.text, trimZeros(sent)) // of ZEROFILL
+	case c.Type == gomysql.MYSQL_TYPE_LONGLONG:
+		var isNumber bool
+		if r.text, isNumber = jsontext.AppendHugeUint(r.text, sent); !isNumber {
+			return fmt.Errorf("column %s: the server sent a BIGINT as text", c.Name)
+		}
 	default:
 		r.text = jsontext.AppendString(r.text, sent)
 	}
