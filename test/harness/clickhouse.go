@@ -20,7 +20,7 @@ type ClickHouseServer struct{ *Server }
 var clickHouseKind = ServerKind{
 	Name: "clickhouse",
 	Install: func(t testing.TB) string {
-		return PythonProgram(t, "chdb-core-26.11.1", "python3", "--no-deps", "chdb-core==26.11.1")
+		return PythonProgram(t, "chdb-core-26.12.0", "python3", "--no-deps", "chdb-core==26.12.0")
 	},
 	Command: func(program string, s *Server) Spec {
 		module, err := serverModule("clickhouse")

@@ -5,5 +5,5 @@ package tested
 const (
 	Postgres   = "PostgreSQL 15 and 18"
 	MySQL      = "MySQL 9.6 and MariaDB 10.11"
-	ClickHouse = "the engine of ClickHouse 26.11 (chdb), behind a stand-in for its HTTP interface"
+	ClickHouse = "the engine of ClickHouse 26.12 (chdb), behind a stand-in for its HTTP interface"
 )
