@@ -160,11 +160,49 @@ func TestLoadDataHidesNoBadRow(t *testing.T) {
 			}
 
 			db.expect(t, "SELECT count(*) FROM t", fmt.Sprint(rows-1))
-			if loads := statementCount(t, conn, "LOAD") - before; loads != 1 {
-				t.Errorf("%d attempts with LOAD DATA, want 1", loads)
+			attempts := 1
+			if strings.Contains(c.column, "TRIGGER") {
+				attempts = 0
+			}
+
+			if loads := statementCount(t, conn, "LOAD") - before; int(loads) != attempts {
+				t.Errorf("%d attempts with LOAD DATA, want %d", loads, attempts)
 			}
 		})
 	}
+}
+
+// Hazard: the driver closes the connection at an error in LOAD DATA, so each new run ends at the same row.
+func TestABadRowThatEndsLoadDataIsFoundByTheNextRun(t *testing.T) {
+	const trigger = "CREATE TRIGGER x BEFORE INSERT ON t FOR EACH ROW IF NEW.v = 700 THEN SIGNAL SQLSTATE '45000'; END IF"
+	db := databases["MariaDB"](t)
+	db.exec(t, "CREATE TABLE t (v int)")
+	sink := newSink(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"})
+	defer sink.Close()
+
+	// The trigger comes after each run has looked, as if its user couldn't see it.
+	commit := func(epoch uint64) error {
+		db.exec(t, "DROP TRIGGER IF EXISTS x")
+		r, err := openClaim(t.Context(), sink, connectors.Claim{Epoch: epoch})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.writer.Close()
+
+		db.exec(t, trigger)
+		return r.commit(t.Context(), batchOf(bulkRows+1, func(i int) string { return fmt.Sprintf(`{"v":%d}`, i) }))
+	}
+
+	if err := commit(1); connectors.Classify(err) != connectors.ClassConnection {
+		t.Fatalf("the first run: %v", err)
+	}
+
+	err := commit(2)
+	if refused, ok := errors.AsType[*connectors.RowsError](err); !ok || len(refused.Rows) != 1 || refused.Rows[0].Index != 700 {
+		t.Fatalf("the second run: %v", err)
+	}
+
+	db.expect(t, "SELECT count(*) FROM t", "0")
 }
 
 func TestRowsArriveAfterLoadDataWasSwitchedOff(t *testing.T) {

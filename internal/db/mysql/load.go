@@ -13,6 +13,15 @@ import (
 // CodeLoadDisabled means that MariaDB runs with local_infile = OFF.
 const CodeLoadDisabled = 4166
 
+// LoadError is the server's refusal of the data of LoadData. The driver has then closed the connection, and so ended
+// its transaction.
+type LoadError struct{ Refusal error }
+
+func (e *LoadError) Error() string { return "LOAD DATA has ended the connection: " + e.Refusal.Error() }
+
+// Unwrap makes it a lost connection. The refusal stays hidden, since nobody can look for the bad row on that connection.
+func (*LoadError) Unwrap() error { return mysql.ErrInvalidConn }
+
 // LoadData sends data with LOAD DATA LOCAL INFILE. clauses is the rest of the statement, from INTO TABLE.
 //
 // The server skips rows that it would refuse in an INSERT, or changes their values, and only warns. So the
@@ -20,12 +29,17 @@ const CodeLoadDisabled = 4166
 func LoadData(ctx context.Context, conn *sql.Conn, data []byte, clauses string) (added, warnings int64, err error) {
 	// The server names what the driver sends. The driver refuses files, but all connections of the process
 	// share its readers. A random name keeps other servers from asking for this one.
-	name := rand.Text()
-	mysql.RegisterReaderHandler(name, func() io.Reader { return bytes.NewReader(data) })
+	name, wasSent := rand.Text(), false
+	mysql.RegisterReaderHandler(name, func() io.Reader {
+		wasSent = true
+		return bytes.NewReader(data)
+	})
 	defer mysql.DeregisterReaderHandler(name)
 
 	result, err := conn.ExecContext(ctx, "LOAD DATA LOCAL INFILE 'Reader::"+name+"' "+clauses)
-	if err != nil {
+	if wasSent && Code(err) != 0 {
+		return 0, 0, &LoadError{err}
+	} else if err != nil {
 		return 0, 0, err
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -32,6 +33,8 @@ type literalSink struct {
 	deadLetters *literalSink
 	// isDeadLetters means that this is the endpoint of the dlq.
 	isDeadLetters bool
+	// avoidsBulk is set once a bad row in LOAD DATA has cost a connection. It outlasts the runs.
+	avoidsBulk *atomic.Bool
 
 	store connectors.Shared[output.RecordStore]
 }
@@ -67,7 +70,7 @@ func openLiteralSink(cfg *config.Endpoint, site connectors.Site) (*literalSink, 
 		return nil, err
 	}
 
-	s := &literalSink{Literal: out, Archive: letters.InLiteral(out), tableTemplate: newTableTemplate(cfg, site)}
+	s := &literalSink{Literal: out, Archive: letters.InLiteral(out), tableTemplate: newTableTemplate(cfg, site), avoidsBulk: new(atomic.Bool)}
 	s.store.Open = out.DB.OpenStore
 	return s, nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -35,14 +36,17 @@ const (
 //   - MySQL, whose LOAD DATA has other rules, and is off by default
 //   - tables with AUTO_INCREMENT: LOAD DATA would lock the counter, and leave large gaps in it
 //   - views, which hide such a column
+//   - tables with triggers, whose refusal of a row would cost the connection
 func allowsBulk(ctx context.Context, conn *sql.Conn, t *catalog.Table) (allows bool, err error) {
 	if slices.ContainsFunc(t.Columns, func(column catalog.Column) bool { return !loadsLikeInsert(column.Type.Column) }) {
 		return false, nil
 	}
 
 	err = conn.QueryRowContext(ctx, `SELECT @@local_infile AND VERSION() LIKE '%MariaDB%' AND EXISTS (SELECT 1 FROM information_schema.tables
-		WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ? AND engine = 'InnoDB' AND auto_increment IS NULL)`,
-		t.Source.Schema, t.Source.Table).Scan(&allows)
+		WHERE table_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND table_name = ? AND engine = 'InnoDB' AND auto_increment IS NULL)
+		AND NOT EXISTS (SELECT 1 FROM information_schema.triggers
+		WHERE event_object_schema = COALESCE(NULLIF(?, ''), DATABASE()) AND event_object_table = ? AND event_manipulation = 'INSERT')`,
+		t.Source.Schema, t.Source.Table, t.Source.Schema, t.Source.Table).Scan(&allows)
 	return allows, err
 }
 
@@ -64,7 +68,7 @@ func loadsLikeInsert(column *message.Column) bool {
 func (w *literalWriter) writeBulk(ctx context.Context, txn *tx.Txn, i, j int) (err error) {
 	for i < j && err == nil {
 		end, isLoaded := txn.SameKind(i, j), false
-		if end-i >= minBulkRows && w.bulkPause == 0 {
+		if end-i >= minBulkRows && w.bulkPause == 0 && !w.sink.avoidsBulk.Load() {
 			isLoaded, err = w.tryLoadData(ctx, txn, i, end)
 		}
 
@@ -88,15 +92,25 @@ func (w *literalWriter) tryLoadData(ctx context.Context, txn *tx.Txn, i, j int) 
 	columns := dialect.MySQL.QuoteNames(target.ColumnNames(target.ColumnsOf(txn.Kind(i)))...)
 	rows := txn.Encoded(i, j)
 	added, warnings, err := mysql.LoadData(ctx, w.conn, rows, "INTO TABLE "+target.Table.Name+" CHARACTER SET "+charsetOf(rows)+literalFormat+"("+columns+")")
-	switch class := w.sink.Dialect.Classify(err); {
+	if closed, ok := errors.AsType[*mysql.LoadError](err); ok && w.isObjection(closed.Refusal) {
+		w.sink.avoidsBulk.Store(true) // or each new connection would end at the same row
+	}
+
+	switch {
 	case err == nil && warnings == 0 && added == int64(j-i):
 		return true, nil
-	case err != nil && class != connectors.ClassData && class != connectors.ClassPermanent && mysql.Code(err) != mysql.CodeLoadDisabled:
+	case err != nil && !w.isObjection(err):
 		return false, err // such as a deadlock, which has ended the transaction
 	}
 
 	w.bulkPause = insertsAfterObjection
 	return false, w.exec(ctx, returnToBulkSavepoint)
+}
+
+// isObjection reports whether LOAD DATA would fail again.
+func (w *literalWriter) isObjection(err error) bool {
+	class := w.sink.Dialect.Classify(err)
+	return class == connectors.ClassData || class == connectors.ClassPermanent || mysql.Code(err) == mysql.CodeLoadDisabled
 }
 
 // charsetOf returns the simplest character set of a text. The server reads ASCII faster, since it has no long characters.

@@ -119,7 +119,7 @@ func (w *postgresWriter) sendTables(ctx context.Context, i, j int, first string)
 func (w *literalWriter) openTable(ctx context.Context, cfg *config.Endpoint, claim connectors.Claim) (*committer, loop.Output, error) {
 	out := *w.sink.Literal
 	out.Config = cfg
-	sink := &literalSink{Literal: &out}
+	sink := &literalSink{Literal: &out, avoidsBulk: w.sink.avoidsBulk}
 
 	var rows *literalPlan
 	err := w.sink.WhileBusy(func() (err error) {

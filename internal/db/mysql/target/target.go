@@ -301,7 +301,7 @@ func classifyMySQL(err error) error {
 	const changeColumn = "change the target's column, or leave it out of the sync"
 	switch code := mysql.Code(err); code {
 	case 0:
-		if mysql.IsLost(err) || errors.Is(err, sql.ErrConnDone) {
+		if mysql.IsLost(err) {
 			return fault.Connection(err)
 		}
 
