@@ -163,7 +163,7 @@ func (s *sender) sendGroup(ctx context.Context, group []*kgo.Record) error {
 		return err
 	}
 
-	// The client's own limit would count the pauses for a quota, and begin at the timestamp of a record, which is old in a copy.
+	// The client's own limit would count the pauses for a quota.
 	delivery, cancel := through.health.WithTimeout(context.Background(), s.sink.settings.delivery)
 	defer cancel()
 

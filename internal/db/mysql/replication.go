@@ -82,12 +82,12 @@ func (c *Config) Replication(ctx context.Context, db Querier, options Replicatio
 		VerifyChecksum:      true,
 		DiscardGTIDSet:      true,
 		Logger:              slog.New(slog.DiscardHandler),
-		RowsEventDecodeFunc: KeepRowData,
+		RowsEventDecodeFunc: keepRowData,
 	}, nil
 }
 
-// KeepRowData decodes only the header of an event with rows. RowData returns the rest.
-func KeepRowData(event *replication.RowsEvent, data []byte) error {
+// keepRowData decodes only the header of an event with rows. RowData returns the rest.
+func keepRowData(event *replication.RowsEvent, data []byte) error {
 	start, err := event.DecodeHeader(data)
 	event.Rows = [][]any{{data[start:]}}
 	return err

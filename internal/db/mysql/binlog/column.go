@@ -1,7 +1,7 @@
 // Package binlog decodes the tables, rows and statements in the binary log of MySQL and MariaDB.
 //
-// go-mysql receives the events, but its decoders don't serve here. They shift signs after a YEAR and
-// character sets after a VECTOR, lose the types inside of JSON, and lack MariaDB's compressed columns.
+// go-mysql receives the events, but its decoders don't serve here. They shift character sets after
+// a VECTOR, lose the types inside of JSON, and lack MariaDB's compressed columns.
 package binlog
 
 import (

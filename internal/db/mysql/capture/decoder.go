@@ -11,7 +11,6 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
-	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/fault"
 )
@@ -64,8 +63,6 @@ type decoder struct {
 	// received has the events that wait. The first unpacked of them are those of a compressed transaction.
 	received []*replication.BinlogEvent
 	unpacked int
-	format   []byte
-	parser   *replication.BinlogParser // for compressed transactions
 	// checksumBytes end each event that wasn't unpacked.
 	checksumBytes int
 
@@ -88,7 +85,8 @@ func (d *decoder) decodeNext(ctx context.Context) (err error) {
 	d.entry.Mark.Observe(event)
 	if sent, ok := event.Event.(*replication.TransactionPayloadEvent); ok {
 		d.entry.Kind = EntryNone
-		return d.unpack(sent)
+		d.received, d.unpacked = slices.Concat(sent.Events, d.received[1:]), len(sent.Events)
+		return nil
 	}
 
 	if d.entry.Kind, err = d.decode(ctx, event); err == nil {
@@ -105,7 +103,6 @@ func (d *decoder) decode(ctx context.Context, event *replication.BinlogEvent) (E
 			d.checksumBytes = replication.BinlogChecksumLength
 		}
 
-		d.format, d.parser = event.RawData, nil
 		clear(d.maps) // the server may have restarted, and renumbered its tables
 	case *replication.MariadbGTIDEvent:
 		d.entry.CommitMillis = int64(event.Header.Timestamp) * 1000
@@ -216,28 +213,5 @@ func (d *decoder) parseStatement(ctx context.Context, sent *replication.QueryEve
 	}
 
 	d.entry.Statement, d.entry.Query, d.entry.Session = statement, query, session
-	return nil
-}
-
-// unpack replaces a compressed transaction by its events. The library has decoded them without our settings.
-func (d *decoder) unpack(sent *replication.TransactionPayloadEvent) (err error) {
-	if d.parser == nil {
-		d.parser = replication.NewBinlogParser()
-		d.parser.SetRowsEventDecodeFunc(dial.KeepRowData)
-		format := slices.Clone(d.format)
-		format[len(format)-5] = byte(replication.BINLOG_CHECKSUM_ALG_OFF) // only the whole transaction has a checksum
-		if _, err := d.parser.Parse(format); err != nil {
-			return err
-		}
-	}
-
-	events := make([]*replication.BinlogEvent, len(sent.Events))
-	for i, event := range sent.Events {
-		if events[i], err = d.parser.Parse(event.RawData); err != nil {
-			return err
-		}
-	}
-
-	d.received, d.unpacked = append(events, d.received[1:]...), len(events)
 	return nil
 }

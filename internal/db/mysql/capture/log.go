@@ -134,7 +134,7 @@ func (l *Log) awaitEvent(ctx context.Context) (err error) {
 		return fmt.Errorf("the server has stopped: %w", gomysql.ErrBadConn)
 	}
 
-	if malformed, ok := errors.AsType[*replication.EventError](err); ok { // its text quotes the event, with all values
+	if malformed, ok := errors.AsType[*replication.EventError](err); ok { // its text may quote values of the event
 		return fmt.Errorf("the %s before offset %d can't be decoded", malformed.Header.EventType, malformed.Header.LogPos)
 	}
 
