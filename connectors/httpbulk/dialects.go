@@ -150,7 +150,7 @@ var (
 		"no_shard_available_action_exception", "routing_missing_exception", "validation_exception",
 	}
 	// indexTroubleReasons have the type illegal_argument_exception, like some bad documents.
-	indexTroubleReasons = []string{"no write index is defined", "pipeline with id [", "are allowed in data streams", "maximum shards open"}
+	indexTroubleReasons = []string{"no write index is defined", "pipeline with id [", "are allowed in data streams", "shards open"}
 	// malformedRequests fail a request as a whole, for example for an id of more than 512 bytes.
 	malformedRequests = []string{"action_request_validation_exception", "x_content_parse_exception", "json_parse_exception"}
 )

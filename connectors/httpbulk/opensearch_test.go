@@ -168,7 +168,7 @@ func (s openSearch) waitsForIndex(t *testing.T) {
 	wantWaiting("aliased", "routing is required")
 	wantWaiting("Upper", "must be lowercase")
 
-	for setting, reason := range map[string]string{`"action.auto_create_index":"false"`: "no such index", `"cluster.max_shards_per_node":1`: "maximum shards"} {
+	for setting, reason := range map[string]string{`"action.auto_create_index":"false"`: "no such index", `"cluster.max_shards_per_node":1`: "shards open"} {
 		name, _, _ := strings.Cut(setting, ":")
 		s.Do(t, http.MethodPut, "/_cluster/settings", `{"transient":{`+setting+`}}`)
 		wantWaiting("missing", reason)

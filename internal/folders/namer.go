@@ -8,14 +8,12 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 	"unsafe"
 
-	"golang.org/x/text/unicode/rangetable"
-
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/letters"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/message"
 )
@@ -180,14 +178,6 @@ func parseUnixTime(number []byte) (time.Time, bool) {
 	return time.Unix(seconds, 0), err == nil
 }
 
-// firstLetters are those that Unicode had when the first folders were named. Later ones stay escaped, or a newer Go
-// would give their values a second folder.
-var firstLetters = rangetable.Assigned("15.0.0")
-
-func isPrintable(letter rune) bool {
-	return unicode.IsPrint(letter) && unicode.Is(firstLetters, letter)
-}
-
 // appendEscaped writes a value so that it stays one name, and is no pattern. Letters beyond ASCII stay
 // as they are, because Hive and Spark don't decode their escapes as UTF-8.
 func appendEscaped(dst, value []byte) []byte {
@@ -196,7 +186,7 @@ func appendEscaped(dst, value []byte) []byte {
 	looksNull := string(value) == NullValue || bytes.EqualFold(value, []byte("null"))
 	for at := 0; at < len(value); {
 		letter, size := utf8.DecodeRune(value[at:])
-		isPlain := letter != utf8.RuneError && isPrintable(letter) && !strings.ContainsRune(" \"#$%&'*+,/:;<=>?@[\\]^`{|}", letter)
+		isPlain := letter != utf8.RuneError && letters.IsPrint(letter) && !strings.ContainsRune(" \"#$%&'*+,/:;<=>?@[\\]^`{|}", letter)
 		if at == 0 && looksNull || at == len(value)-1 && letter == '.' { // Azure and Windows drop a final dot
 			isPlain = false
 		}

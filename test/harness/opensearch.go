@@ -29,6 +29,7 @@ const (
 
 const (
 	openSearchVersion = "3.5.0"
+	openSearchPlugin  = "3.4.0"  // the nearest release of the security plugin in Maven
 	openSearchOwner   = "nobody" // it refuses to run as root
 )
 
@@ -88,10 +89,10 @@ func openSearchCommand(_ string, s *Server) Spec {
 func installOpenSearch(t testing.TB) string {
 	t.Helper()
 	installed := filepath.Join(CondaProgram(t, "opensearch", "opensearch="+openSearchVersion, "--no-deps"), "../../libexec/opensearch")
-	plugins := filepath.Dir(JavaClasspath(t, "opensearch-security", openSearchVersion))
+	plugins := filepath.Dir(JavaClasspath(t, "opensearch-security", openSearchPlugin))
 
-	return Cached(t, "opensearch-with-reindex-"+openSearchVersion, func(dir string) error {
-		plugin, err := zip.OpenReader(filepath.Join(plugins, "opensearch-security-"+openSearchVersion+".0.zip"))
+	return Cached(t, "opensearch-with-security-"+openSearchVersion, func(dir string) error {
+		plugin, err := zip.OpenReader(filepath.Join(plugins, "opensearch-security-"+openSearchPlugin+".0.zip"))
 		if err != nil {
 			return err
 		}
@@ -102,9 +103,22 @@ func installOpenSearch(t testing.TB) string {
 			os.CopyFS(dir+"/lib", os.DirFS(installed+"/lib")),
 			os.CopyFS(dir+"/modules/transport-netty4", os.DirFS(installed+"/modules/transport-netty4")),
 			os.CopyFS(dir+"/modules/reindex", os.DirFS(installed+"/modules/reindex")),
+			os.CopyFS(dir+"/modules/rule-framework", os.DirFS(installed+"/modules/rule-framework")),
 			os.CopyFS(dir+"/plugins/opensearch-security", plugin),
+			admitOpenSearchPlugin(dir+"/plugins/opensearch-security/plugin-descriptor.properties"),
 		)
 	})
+}
+
+// admitOpenSearchPlugin names the server's version in the descriptor, since the server loads no plugin for another.
+func admitOpenSearchPlugin(descriptor string) error {
+	text, err := os.ReadFile(descriptor)
+	if err != nil {
+		return err
+	}
+
+	const key = "opensearch.version="
+	return os.WriteFile(descriptor, []byte(strings.Replace(string(text), key+openSearchPlugin, key+openSearchVersion, 1)), 0o600)
 }
 
 // prepareOpenSearch copies the installation, since the server's user may have no access to the cache.

@@ -210,5 +210,5 @@ func (m migration) awaitCopy(topic string) (text []byte) {
 		text = fmt.Appendf(text, "%d %d %q %s %t %q\n", r.Partition, r.time.UnixMilli(), r.Key, r.Value, r.Value == nil, r.Headers)
 	}
 
-	return text
+	return escapeLaterLetters(text)
 }

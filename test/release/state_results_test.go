@@ -12,8 +12,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/letters"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -105,4 +107,20 @@ func compareResults(t *testing.T, got, want fixture) {
 			t.Errorf("%s is\n%s\nbut without the upgrade\n%s", name, now, before)
 		}
 	}
+}
+
+// escapeLaterLetters makes the output of %q that of the first recordings, whose Go knew fewer letters. Random ids have some.
+func escapeLaterLetters(quoted []byte) (text []byte) {
+	for len(quoted) > 0 {
+		letter, size := utf8.DecodeRune(quoted)
+		if strconv.IsPrint(letter) && !letters.IsPrint(letter) {
+			text = append(text, strings.Trim(strconv.QuoteRuneToASCII(letter), "'")...)
+		} else {
+			text = append(text, quoted[:size]...)
+		}
+
+		quoted = quoted[size:]
+	}
+
+	return text
 }

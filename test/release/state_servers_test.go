@@ -448,7 +448,7 @@ func (s kafkaServer) results(t *testing.T) fixture {
 		return nil
 	})
 
-	return fixture{"orders": text}
+	return fixture{"orders": escapeLaterLetters(text)}
 }
 
 // etcdServer needs no fixed address, because no state names the coordinator.

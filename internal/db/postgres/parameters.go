@@ -69,11 +69,6 @@ func takeClientParameters(cfg *pgx.ConnConfig, rules *access.Rules) error {
 		cfg.RuntimeParams["application_name"] = cmp.Or(cfg.RuntimeParams["application_name"], name)
 	}
 
-	// Only SCRAM can bind a channel, and the driver would follow a server that asks for another method.
-	if cfg.ChannelBinding == "require" {
-		cfg.RequireAuth = cmp.Or(cfg.RequireAuth, "scram-sha-256")
-	}
-
 	if err := takeHostAddress(cfg); err != nil {
 		return err
 	}

@@ -46,8 +46,8 @@ func TestTheParametersOfLibpqTakeEffect(t *testing.T) {
 	}
 
 	// This server asks for no password, so it can't prove who it is.
-	for _, query := range []string{"?channel_binding=require", "?require_auth=scram-sha-256"} {
-		if _, err := parse(t, url+query).Connect(t.Context()); err == nil || !strings.Contains(err.Error(), "scram-sha-256") {
+	for query, want := range map[string]string{"?channel_binding=require": "channel binding required", "?require_auth=scram-sha-256": "scram-sha-256"} {
+		if _, err := parse(t, url+query).Connect(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", query, err)
 		}
 	}

@@ -35,12 +35,12 @@ func recorded(t *testing.T, name string, test func(payload, expression, want str
 // otherwise lists the expressions whose result differs from mq-bridge's, with the reason.
 var otherwise = map[string]string{
 	// mq-bridge gets these results wrong.
-	`startOf(d, "quarter")`: "an error there",
-	`endOf(d, "year")`:      "two days early there in a leap year",
+	`startOf(d, "quarter")`:                             "an error there",
+	`endOf(d, "year")`:                                  "two days early there in a leap year",
 	`d("2024-02-29").sub(1, "year").format("%Y-%m-%d")`: "an invalid date there",
-	"string(2^0.5)": "its last two digits are wrong there",
-	"string(-0)":    "0 has no sign",
-	`meta.mq_bridge.original_format == "raw"`: "names of metadata may hold dots here",
+	"string(2^0.5)":                                     "its last two digits are wrong there",
+	"string(-0)":                                        "0 has no sign",
+	`meta.mq_bridge.original_format == "raw"`:           "names of metadata may hold dots here",
 
 	"$.n": "$. begins a path here too",
 

@@ -26,3 +26,16 @@ func TestTheIDInATemplateSurvivesARedelivery(t *testing.T) {
 		t.Errorf("a UUID became %s", got)
 	}
 }
+
+// Hazard: a newer Go knows more letters, and a redelivered message gets another id than before the upgrade.
+func TestTheTextOfAnIDDoesNotDependOnTheUnicodeVersion(t *testing.T) {
+	t.Parallel()
+	for id, want := range map[string]string{
+		"order-0000001€":      "order-0000001€",
+		"order-0000001\u1ae2": "6f726465722d30303030303031e1aba2",
+	} {
+		if got := string(expr.IDText(new([32]byte), []byte(id))); got != want {
+			t.Errorf("%+q became %q, want %q", id, got, want)
+		}
+	}
+}

@@ -5,7 +5,7 @@
   <version>1</version>
   <dependencies>
     <dependency>
-      <groupId>org.opensearch.plugin</groupId><artifactId>opensearch-security</artifactId><version>3.5.0.0</version><type>zip</type>
+      <groupId>org.opensearch.plugin</groupId><artifactId>opensearch-security</artifactId><version>3.4.0.0</version><type>zip</type>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
   </dependencies>
