@@ -453,6 +453,11 @@ func (c *Catalog) replaceRecord(ctx context.Context, store checkpoint.Store, ent
 			old, err = store.Load(ctx, cp.Key)
 		}
 
+		// An owner that died or froze during a commit holds the lock until its session is ended below.
+		if locked, ok := errors.AsType[*checkpoint.LockedError](err); ok && locked.Committed.Session != "" {
+			old, err = locked.Committed, nil
+		}
+
 		if err != nil {
 			return fail(err)
 		}

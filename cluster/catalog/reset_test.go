@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -82,6 +83,55 @@ func TestResetLeavesARunOfTheNewSeriesAlone(t *testing.T) {
 	}
 
 	if rec := fixture.readRecord(t, stored.UID, "p0"); rec.Position.IsZero() || rec.Epoch != 2 {
+		t.Errorf("record %+v", rec)
+	}
+}
+
+// lockedStore has a record in an open transaction of a session, until that is ended.
+type lockedStore struct {
+	checkpoint.Store
+	holder string
+}
+
+func (s *lockedStore) Load(ctx context.Context, key string) (checkpoint.Record, error) {
+	record, err := s.Store.Load(ctx, key)
+	if err != nil || s.holder == "" {
+		return record, err
+	}
+
+	record.Session = s.holder
+	return checkpoint.Record{}, &checkpoint.LockedError{Key: key, Committed: record}
+}
+
+func (s *lockedStore) Swap(ctx context.Context, key string, version uint64, record checkpoint.Record) error {
+	if s.holder != "" {
+		return checkpoint.ErrLocked
+	}
+
+	return s.Store.Swap(ctx, key, version, record)
+}
+
+func (s *lockedStore) EndSession(_ context.Context, session string) error {
+	if session == s.holder {
+		s.holder = ""
+	}
+
+	return nil
+}
+
+// Hazard: an owner has died or frozen in the middle of a commit, and its lock keeps the operator out.
+func TestResetEndsTheSessionThatLocksTheRecord(t *testing.T) {
+	t.Parallel()
+	fixture := newFixture(t)
+	fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
+	stored := fixture.readRoute(t, "r")
+	fixture.createClaim(t, stored, "p0", 1)
+	fixture.store = &lockedStore{Store: fixture.store, holder: "dead"}
+	if _, err := fixture.Reset(t.Context(), "r", "p0"); err != nil {
+		t.Fatal(err)
+	}
+
+	if rec := fixture.readRecord(t, stored.UID, "p0"); !rec.Position.IsZero() || rec.Epoch < 2 {
 		t.Errorf("record %+v", rec)
 	}
 }
