@@ -39,7 +39,7 @@ VULNDB_VERSION ?= v0.0.0-20261105234957-e22db6528018
 GOLANGCI ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # An installed goreleaser serves as well, and saves minutes: make release GORELEASER=goreleaser
-GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.20.7
+GORELEASER ?= $(GO) run github.com/goreleaser/goreleaser/v2@v2.18.2
 # A package needs a version that starts with a number, also before the first tag.
 RELEASE = $(if $(filter v%,$(VERSION)),$(VERSION:v%=%),0.0.0-$(VERSION))
 DIST ?= dist
