@@ -128,9 +128,13 @@ func (r *reader) unpack(got *answer) {
 // isUnpackFailure is false if the fetch has used its memory, or if the broker has cut off its first record batch.
 // The next fetch then continues, or asks for more.
 func isUnpackFailure(err error, batches []byte) bool {
+	if err == nil || errors.Is(err, errEnough) {
+		return false
+	}
+
 	const beforeBody = batchLengthAt + 4
 	isCut := len(batches) > 0 && (len(batches) < beforeBody || int64(binary.BigEndian.Uint32(batches[batchLengthAt:])) > int64(len(batches)-beforeBody))
-	return err != nil && !errors.Is(err, errEnough) && (!isCut || len(batches) >= maxBatchBytes)
+	return !isCut || len(batches) >= maxBatchBytes
 }
 
 // decode makes one call for all record batches, since only that tells aborted transactions from later ones.

@@ -39,7 +39,9 @@ func LoadData(ctx context.Context, conn *sql.Conn, data []byte, clauses string) 
 	result, err := conn.ExecContext(ctx, "LOAD DATA LOCAL INFILE 'Reader::"+name+"' "+clauses)
 	if wasSent && Code(err) != 0 {
 		return 0, 0, &LoadError{err}
-	} else if err != nil {
+	}
+
+	if err != nil {
 		return 0, 0, err
 	}
 
