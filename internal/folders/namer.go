@@ -13,8 +13,8 @@ import (
 
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/letters"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/unicode15"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -186,7 +186,7 @@ func appendEscaped(dst, value []byte) []byte {
 	looksNull := string(value) == NullValue || bytes.EqualFold(value, []byte("null"))
 	for at := 0; at < len(value); {
 		letter, size := utf8.DecodeRune(value[at:])
-		isPlain := letter != utf8.RuneError && letters.IsPrint(letter) && !strings.ContainsRune(" \"#$%&'*+,/:;<=>?@[\\]^`{|}", letter)
+		isPlain := letter != utf8.RuneError && unicode15.IsPrint(letter) && !strings.ContainsRune(" \"#$%&'*+,/:;<=>?@[\\]^`{|}", letter)
 		if at == 0 && looksNull || at == len(value)-1 && letter == '.' { // Azure and Windows drop a final dot
 			isPlain = false
 		}

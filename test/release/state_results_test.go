@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/letters"
+	"github.com/mqbridge/mqb/internal/unicode15"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -113,7 +113,7 @@ func compareResults(t *testing.T, got, want fixture) {
 func escapeLaterLetters(quoted []byte) (text []byte) {
 	for len(quoted) > 0 {
 		letter, size := utf8.DecodeRune(quoted)
-		if strconv.IsPrint(letter) && !letters.IsPrint(letter) {
+		if strconv.IsPrint(letter) && !unicode15.IsPrint(letter) {
 			text = append(text, strings.Trim(strconv.QuoteRuneToASCII(letter), "'")...)
 		} else {
 			text = append(text, quoted[:size]...)

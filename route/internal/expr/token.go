@@ -18,7 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/letters"
+	"github.com/mqbridge/mqb/internal/unicode15"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -78,7 +78,7 @@ func StableID(b *message.Batch, i int, identity message.Identity) [16]byte {
 // IDText returns a value of MessageIDKey for a system whose ids are text. Kafka and packed messages
 // have 16 random bytes, which it writes to buffer in hex.
 func IDText(buffer *[32]byte, id []byte) []byte {
-	if utf8.Valid(id) && (len(id) != 16 || !bytes.ContainsFunc(id, func(r rune) bool { return !letters.IsPrint(r) })) {
+	if utf8.Valid(id) && (len(id) != 16 || !bytes.ContainsFunc(id, func(r rune) bool { return !unicode15.IsPrint(r) })) {
 		return id
 	}
 
