@@ -26,8 +26,8 @@ var kindByClass = map[Class]cause.Kind{
 	ClassData: cause.BadRecord, ClassGap: cause.Gap, ClassRegressed: cause.Regressed, ClassForeign: cause.Foreign, ClassBug: cause.Bug,
 }
 
-// maxHintBytes bounds the hint that each failing partition has in its status.
-const maxHintBytes = 300
+// maxHintBytes bounds the hint that each failing partition has in its status. It leaves room for a command with a long path, and its cost.
+const maxHintBytes = 1200
 
 // Diagnose says why a route fails with an error. It asks all types, because a route also meets the errors of
 // other systems than its endpoints, for example in its checkpoint store.

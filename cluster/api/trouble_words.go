@@ -199,9 +199,9 @@ func describeBadRecord(who string, why cause.Cause) string {
 // hintCommand matches a command in a hint, with its placeholders and flags, and the word after it.
 var hintCommand = regexp.MustCompile(`(mqbctl (?:(?:checkpoint|dlq|once) [a-z]+|sync(?: (?:recopy|drop|finish|status))?|[a-z]+))( [\w.-]+)?((?: (?:[A-Z]+\b|--[a-z-]+))*)`)
 
-// quoteCommands puts the commands of a hint in backticks.
+// quoteCommands puts the commands of a hint in backticks, unless the hint has done that.
 func quoteCommands(hint, route string) string {
-	if !strings.Contains(hint, "mqbctl") {
+	if !strings.Contains(hint, "mqbctl") || strings.Contains(hint, "`mqbctl") {
 		return hint
 	}
 

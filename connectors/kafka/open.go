@@ -9,7 +9,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/wait"
 )
@@ -73,7 +75,8 @@ func (r *reader) findStart(ctx context.Context) error {
 	case !isSameTopic(from.topic, topic.id):
 		return r.wrapError("open", fmt.Errorf("the topic was deleted and created again: the position is of topic id %s, the brokers say %s: %w", kadm.TopicID(from.topic), topic.id, connectors.ErrGap))
 	case from.offset < log.start:
-		return r.wrapError("open", fmt.Errorf("offsets %d to %d were deleted before they were read: %w", from.offset, log.start-1, connectors.ErrGap))
+		err := fmt.Errorf("offsets %d to %d were deleted before they were read: %w", from.offset, log.start-1, connectors.ErrGap)
+		return r.wrapError("open", fault.WithHint(err, remedy.RecordsExpired(remedy.Partition{Spec: r.claim.Spec, ID: r.claim.Partition.ID}, remedy.Count(log.start-from.offset))))
 	case from.offset > log.end:
 		return r.wrapError("open", fmt.Errorf("the log was truncated to offset %d, before the position %d: %w", log.end, from.offset, connectors.ErrGap))
 	}

@@ -65,6 +65,11 @@ func Permanent(err error, hint string) error {
 	return &Error{Class: ClassPermanent, Err: err, Hint: hint}
 }
 
+// WithHint adds advice to an error, and keeps its class.
+func WithHint(err error, hint string) error {
+	return &Error{Class: Classify(err), Err: err, Hint: hint}
+}
+
 // Connection marks an error of the connection to a system.
 func Connection(err error) error { return &Error{Class: ClassConnection, Err: err} }
 

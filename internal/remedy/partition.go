@@ -1,0 +1,66 @@
+package remedy
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/mqbridge/mqb/route"
+)
+
+// Partition is the partition that has the trouble. Without an ID, it stands for the whole route.
+type Partition struct {
+	Spec *route.Spec
+	ID   string
+}
+
+// name is what a cost calls the partition.
+func (p Partition) name() string {
+	if p.ID == "" {
+		return "route " + p.Spec.Name
+	}
+
+	return p.ID
+}
+
+// set returns the command that moves the partition to a position.
+func (p Partition) set(position string) string {
+	if strings.HasPrefix(p.ID, "-") {
+		return mqbctl("checkpoint", "set", "--", p.Spec.Name, p.ID, position)
+	}
+
+	return mqbctl("checkpoint", "set", p.Spec.Name, p.ID, position)
+}
+
+// restart returns the narrowest way to read the partition from its start, such as "run `…`, which COST".
+// Some outputs detect repeats by the series of the whole route. Then all partitions must start again, and it adds what that costs.
+func (p Partition) restart(cost string) string {
+	if p.ID != "" && p.RestartsAlone() {
+		return "run " + mqbctl("checkpoint", "reset", p.Spec.Name, "--partition", p.ID) + ", which " + cost
+	}
+
+	if p.ID != "" {
+		cost += "; it also " + Unknown.Repeats("any other partition")
+	}
+
+	if p.keepsFiles() {
+		return "give the output a new path and run " + mqbctl("apply", "FILE", "--position", "earliest") + ", which " + cost
+	}
+
+	return "run " + mqbctl("checkpoint", "reset", p.Spec.Name) + ", which " + cost
+}
+
+// RestartsAlone reports whether the output accepts a reset of one partition.
+func (p Partition) RestartsAlone() bool {
+	return !slices.ContainsFunc(p.Spec.Outputs(), func(leg route.OutputLeg) bool {
+		sink := leg.Endpoint.SinkCapabilities()
+		return leg.Through != nil || sink.Repeat == route.RepeatByName && !sink.MatchesParts || sink.Window != ""
+	})
+}
+
+// keepsFiles reports whether an output refuses, or skips, the records of a new series because of the files that it has written.
+func (p Partition) keepsFiles() bool {
+	return slices.ContainsFunc(p.Spec.Outputs(), func(leg route.OutputLeg) bool {
+		sink := leg.Endpoint.SinkCapabilities()
+		return sink.Repeat == route.RepeatByName && !sink.MatchesParts || sink.Repeat == route.RepeatByTruncation && p.Spec.ExistingParts != "skip"
+	})
+}
