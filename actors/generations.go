@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/sharing"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -193,8 +194,7 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 
 	old := a.route.Older[generation]
 	if old == nil {
-		return connectors.Permanent(fmt.Errorf("generation %d promised part %s, but its spec is missing", generation, part),
-			"apply that spec again, or reset the checkpoint")
+		return fault.StrandedPromise(fmt.Errorf("generation %d promised part %s, but its spec is missing", generation, part))
 	}
 
 	current, claimed := c.rt, c.legs
@@ -213,8 +213,7 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 	}
 
 	if len(c.legs) == 0 {
-		return connectors.Permanent(fmt.Errorf("generation %d promised part %s, but the route no longer has its output", generation, part),
-			"apply that spec again, or reset the checkpoint")
+		return fault.StrandedPromise(fmt.Errorf("generation %d promised part %s, but the route no longer has its output", generation, part))
 	}
 
 	if usesOutputStore && c.rt.output == nil {

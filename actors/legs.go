@@ -72,7 +72,8 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		start = slowestPosition(claim.Record, records)
 		for i, leg := range legs {
 			if restored.IsBehind(claim.Record, previous[i], leg.claim.Record) {
-				return leg.describeError(fmt.Errorf("%w: its position is before that of the route (%s)", checkpoint.ErrRegressed, fault.RestoredLegAdvice))
+				number, isNumbered := leg.claim.Record.Position.Number()
+				return leg.describeError(fault.OlderLeg(fmt.Errorf("%w: its position is before that of the route", checkpoint.ErrRegressed), number, isNumbered))
 			}
 		}
 

@@ -168,7 +168,8 @@ func recordAfterClaim(ctx context.Context, store Store, req ClaimRequest, old Re
 	if exists {
 		switch {
 		case old.ClusterUID != req.ClusterUID:
-			return Record{}, fmt.Errorf("%w cluster (%s): two clusters use this store, or the coordinator was restored (take the record over with mqbctl checkpoint adopt)", ErrForeign, old.ClusterUID)
+			err := fmt.Errorf("%w cluster (%s): two clusters use this store, or the coordinator was restored", ErrForeign, old.ClusterUID)
+			return Record{}, &fault.RecordError{Err: err, State: fault.RecordOfOtherCluster}
 		case old.RouteUID != req.RouteUID:
 			return Record{}, fmt.Errorf("%w route (%s)", ErrForeign, old.RouteUID)
 		case old.MovedTo != "":
@@ -217,17 +218,17 @@ func fencesClaim(held Record, req ClaimRequest) bool {
 	return held.Epoch > req.Epoch || held.Epoch == req.Epoch && held.Run != req.Run
 }
 
-// adviseOnRegressed names adopt only for a record with a position. Without one, an input may start after records that the output has lost.
-func adviseOnRegressed(key string, old Record) string {
-	if old.Position.IsZero() {
-		return "restore the store, or reset the checkpoint"
+// markRegressed says how far a record went back.
+func markRegressed(err error, key string, old Record) error {
+	switch {
+	case old.Position.IsZero():
+		return &fault.RecordError{Err: err, State: fault.RecordIsEmpty}
+	case !strings.HasSuffix(key, "/out"):
+		number, isNumbered := old.Position.Number()
+		return fault.OlderLeg(err, number, isNumbered)
 	}
 
-	if !strings.HasSuffix(key, "/out") {
-		return fault.RestoredLegAdvice
-	}
-
-	return "restore the newer store, or continue from this one with mqbctl checkpoint adopt, which writes later records again"
+	return &fault.RecordError{Err: err, State: fault.RecordIsOlder}
 }
 
 func checkFloor(store Store, req ClaimRequest, old Record, exists bool) error {
@@ -238,12 +239,13 @@ func checkFloor(store Store, req ClaimRequest, old Record, exists bool) error {
 
 	switch {
 	case floor.Store != store.Identity():
-		return fmt.Errorf("%w: the active store of this partition is %s, not %s (move it with mqbctl checkpoint adopt)", ErrForeign, floor.Store, store.Identity())
+		err := fmt.Errorf("%w: the active store of this partition is %s, not %s", ErrForeign, floor.Store, store.Identity())
+		return &fault.RecordError{Err: err, State: fault.RecordInOtherStore}
 	case !exists:
-		return fmt.Errorf("%w: no record, but version %d of epoch %d was claimed (%s)", ErrRegressed, floor.Version, floor.Epoch, adviseOnRegressed(req.Key, old))
+		return markRegressed(fmt.Errorf("%w: no record, but version %d of epoch %d was claimed", ErrRegressed, floor.Version, floor.Epoch), req.Key, old)
 	case old.Version < floor.Version || old.Epoch < floor.Epoch:
-		return fmt.Errorf("%w: found version %d of epoch %d, but version %d of epoch %d was claimed (%s)",
-			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch, adviseOnRegressed(req.Key, old))
+		return markRegressed(fmt.Errorf("%w: found version %d of epoch %d, but version %d of epoch %d was claimed",
+			ErrRegressed, old.Version, old.Epoch, floor.Version, floor.Epoch), req.Key, old)
 	}
 
 	return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -27,8 +28,7 @@ func Recover(ctx context.Context, claim connectors.Claim, writer connectors.Writ
 
 	in := rec.Intents[0]
 	if !ok {
-		return rec, connectors.Permanent(fmt.Errorf("the record promises part %s, but this sink does not write parts", in.Name),
-			"restore the previous output, or reset the checkpoint")
+		return rec, fault.StrandedPromise(fmt.Errorf("the record promises part %s, but this sink does not write parts", in.Name))
 	}
 
 	state, err := resolvePromise(ctx, partWriter, in)

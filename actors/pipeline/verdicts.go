@@ -107,7 +107,7 @@ func (s *verdictSet) apply(r *refuser, batch *message.Batch, letters *[]deadLett
 
 	if r.DeadLetters == nil {
 		return connectors.Permanent(fmt.Errorf("record %d was sent to the dlq by the previous run, but the route no longer has a dlq", batch.Msg(rows[0].Index).Ordinal),
-			"restore the dlq until the route has passed this record, or reset the checkpoint")
+			"restore the dlq until the route has passed this record")
 	}
 
 	return r.handleRefused(batch, rows, letters, true)

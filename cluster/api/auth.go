@@ -51,6 +51,7 @@ var roleOf = map[string]auth.Role{
 	"POST /v1/routes/{route}/resume":            auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/reset": auth.Operate,
 	"POST /v1/routes/{route}/checkpoints/set":   auth.Operate,
+	"POST /v1/routes/{route}/checkpoints/cost":  auth.Operate,
 	"POST /v1/routes/{route}/once/resolve":      auth.Operate,
 	"POST /v1/routes/{route}/groups/hand-over":  auth.Operate,
 

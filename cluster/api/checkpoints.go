@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"time"
-
-	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
 // SetRequest is the body of POST /v1/routes/{route}/checkpoints/set.
@@ -23,6 +21,20 @@ type SetResult struct {
 	Before   []Checkpoint `json:"before"`
 	Position string       `json:"position"`
 	DryRun   bool         `json:"dry_run,omitempty"`
+}
+
+// CostRequest is the body of POST /v1/routes/{route}/checkpoints/cost, which changes nothing.
+type CostRequest struct {
+	// Partitions is empty for the whole route.
+	Partitions []string `json:"partitions,omitempty"`
+	// Value is that of a SetRequest, or "" for a reset.
+	Value string `json:"value,omitempty"`
+}
+
+// CostResult is the answer to a CostRequest.
+type CostResult struct {
+	// Cost is a sentence for people. It says which records the move would skip or repeat.
+	Cost string `json:"cost"`
 }
 
 // AdoptRequest is the body of POST /v1/routes/{route}/checkpoints/adopt.
@@ -52,18 +64,11 @@ func (s *Server) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
 }
 
 func (s *Server) adoptCheckpoints(r *http.Request, req AdoptRequest) (any, error) {
-	list, err := s.cfg.Catalog.Adopt(r.Context(), r.PathValue("route"), catalog.AdoptOptions{Store: req.Store, DryRun: req.DryRun})
-	if err != nil {
-		return nil, err
-	}
+	return Positions{s.cfg.Catalog}.AdoptCheckpoints(r.Context(), r.PathValue("route"), req)
+}
 
-	out := AdoptResult{Adoptions: make([]Adoption, 0, len(list)), DryRun: req.DryRun}
-	for _, a := range list {
-		out.Adoptions = append(out.Adoptions, Adoption{Partition: a.Partition, Leg: a.Leg, Finding: a.Finding, Action: a.Action,
-			Position: PositionText(a.Record.Position)})
-	}
-
-	return out, nil
+func (s *Server) estimateMove(r *http.Request, req CostRequest) (any, error) {
+	return Positions{s.cfg.Catalog}.MoveCost(r.Context(), r.PathValue("route"), req)
 }
 
 // writeBackup sends the coordinator's state. It reads all of it first, so that a failure is an

@@ -403,6 +403,7 @@ func checkCommits(n float64) Check {
 	c := Check{VerdictOK, checkLoad, "", fmt.Sprintf("%.0f commits per second in the coordinator, at most %d are recommended", n, CommitBound), ""}
 	if n > CommitBound {
 		c.Verdict = VerdictWarn
+		//advice:none the positions only move to another store
 		c.Advice = "increase checkpoint_interval or roll, or use another checkpoint store: mqbctl checkpoint adopt ROUTE --store URL"
 	}
 

@@ -152,6 +152,10 @@ func nextStep(name string, l Lease, now time.Time) string {
 
 	switch l.State {
 	case lease.StateQuarantined:
+		if strings.Contains(l.Reason, "`mqbctl ") { // trying again doesn't help
+			return "follow the advice at the end of this error"
+		}
+
 		wait := ""
 		if l.NextTry.Sub(now) >= time.Second { // a status is not rewritten for each retry
 			wait = " in " + l.NextTry.Sub(now).Round(time.Second).String()

@@ -51,3 +51,25 @@ func (p Positions) SetCheckpoint(ctx context.Context, name string, req SetReques
 
 	return SetResult{Before: CheckpointsView(name, "", before).Checkpoints, Position: PositionText(at), DryRun: req.DryRun}, nil
 }
+
+// MoveCost says what a reset or another move would cost.
+func (p Positions) MoveCost(ctx context.Context, name string, req CostRequest) (CostResult, error) {
+	cost, err := p.Catalog.MoveCost(ctx, name, req.Partitions, req.Value)
+	return CostResult{Cost: "This " + cost + "."}, err
+}
+
+// AdoptCheckpoints accepts the records that a route refuses, or moves them to another store.
+func (p Positions) AdoptCheckpoints(ctx context.Context, name string, req AdoptRequest) (AdoptResult, error) {
+	list, err := p.Catalog.Adopt(ctx, name, catalog.AdoptOptions{Store: req.Store, DryRun: req.DryRun})
+	if err != nil {
+		return AdoptResult{}, err
+	}
+
+	out := AdoptResult{Adoptions: make([]Adoption, 0, len(list)), DryRun: req.DryRun}
+	for _, a := range list {
+		out.Adoptions = append(out.Adoptions, Adoption{Partition: a.Partition, Leg: a.Leg, Finding: a.Finding, Action: a.Action,
+			Position: PositionText(a.Record.Position)})
+	}
+
+	return out, nil
+}

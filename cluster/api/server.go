@@ -196,6 +196,7 @@ func (s *Server) Handler() http.Handler {
 		"DELETE /v1/routes/{route}":                 s.deleteRoute,
 		"GET /v1/routes/{route}/checkpoints":        s.listCheckpoints,
 		"POST /v1/routes/{route}/checkpoints/reset": withBody(s.resetCheckpoints),
+		"POST /v1/routes/{route}/checkpoints/cost":  withBody(s.estimateMove),
 		"POST /v1/apply":                            s.applyFile,
 		"POST /v1/validate":                         s.validateFile,
 		"POST /v1/explain":                          s.explainFile,

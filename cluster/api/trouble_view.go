@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -176,6 +177,10 @@ func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble
 		trouble.Next = adviseSetAside(name) + trouble.Next
 	}
 
+	if others := countOtherRemedies(findings, chief); others > 0 {
+		trouble.Next += fmt.Sprintf(" `mqbctl leases %s` has the commands for %s.", name, wording.Count(others, "more partition"))
+	}
+
 	if chief.Kind != kindUnassigned {
 		trouble.Detail = f.details.brief(name, chief.text)
 	}
@@ -187,6 +192,17 @@ func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble
 	}
 
 	return trouble
+}
+
+// countOtherRemedies counts the partitions that need a command of their own.
+func countOtherRemedies(findings []*finding, chief *finding) (count int) {
+	for _, found := range findings {
+		if found.Hint != chief.Hint && strings.Contains(found.Hint, "`mqbctl ") {
+			count++
+		}
+	}
+
+	return count
 }
 
 // mostTelling returns the first of the findings that explain most.

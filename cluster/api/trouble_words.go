@@ -85,15 +85,15 @@ var wordsByKind = map[cause.Kind]causeWords{
 	},
 	cause.Gap: {
 		cause: "{who} has lost or replaced records that the route had not read.",
-		next:  "Find out which records are missing. To continue without them, run `mqbctl checkpoint reset ROUTE`.",
+		next:  "Restore the input if you can. `mqbctl checkpoint show ROUTE` shows how far the route has read.",
 	},
 	cause.Regressed: {
 		cause: "The stored position or the output is older than it was, as after a restore.",
-		next:  "Restore the newer state, or compare it with `mqbctl checkpoint show ROUTE` and choose a position with `mqbctl checkpoint set`.",
+		next:  "Restore the newer state, and compare it with `mqbctl checkpoint show ROUTE`.", then: retries,
 	},
 	cause.Foreign: {
 		cause: "The stored position belongs to another input, cluster or release.",
-		next:  "Look at it with `mqbctl checkpoint show ROUTE`. Correct the route, or start again with `mqbctl checkpoint reset ROUTE`.",
+		next:  "Look at it with `mqbctl checkpoint show ROUTE`. Correct the route, or start the nodes with the release that wrote it.",
 	},
 	cause.Bug: {
 		cause:   "The route has crashed in mqb or in a handler.",
@@ -197,6 +197,8 @@ func describeBadRecord(who string, why cause.Cause) string {
 }
 
 // hintCommand matches a command in a hint, with its placeholders and flags, and the word after it.
+//
+//advice:none it is a pattern
 var hintCommand = regexp.MustCompile(`(mqbctl (?:(?:checkpoint|dlq|once) [a-z]+|sync(?: (?:recopy|drop|finish|status))?|[a-z]+))( [\w.-]+)?((?: (?:[A-Z]+\b|--[a-z-]+))*)`)
 
 // quoteCommands puts the commands of a hint in backticks, unless the hint has done that.

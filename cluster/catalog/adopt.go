@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/internal/recordmove"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/restored"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
@@ -75,7 +76,7 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 
 		var found []claim
 		for _, cl := range claims {
-			adoption, err := cl.planAdoption(entry, source, uid, cl.store.Identity())
+			adoption, err := cl.planAdoption(entry, def.Spec, uid, cl.store.Identity())
 			if err != nil {
 				return err
 			}
@@ -196,14 +197,14 @@ func (c *Catalog) listClaims(ctx context.Context, store checkpoint.Store, entry 
 
 // planAdoption says why runs cannot resume from the record and how to fix it. It
 // returns nil if they can.
-func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, store string) (*Adoption, error) {
+func (cl claim) planAdoption(entry Entry, spec *route.Spec, uid, store string) (*Adoption, error) {
 	refuse := func(reason, hint string) (*Adoption, error) {
 		return nil, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("partition %s: %s", cl.Partition, reason), Hint: hint}
 	}
-	rec := cl.Record
+	rec, partition := cl.Record, remedy.Partition{Spec: spec, ID: cl.Partition}
 	switch {
 	case cl.Err != nil:
-		return refuse("its record cannot be read: "+cl.Err.Error(), "restore the store, or mqbctl checkpoint reset")
+		return refuse("its record cannot be read: "+cl.Err.Error(), "restore the store; "+remedy.PositionUnusable(partition))
 	case rec.MovedTo != "":
 		return refuse("its record was moved to "+rec.MovedTo, "name that store with --store")
 	}
@@ -232,17 +233,15 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 	}
 
 	if mark := cl.mark; mark != nil {
-		resumes := "resumes from the older record: later records are written again"
+		resumes := "resumes from the older record: it " + remedy.AdoptsOlder
 		if cl.Leg != route.LegOut {
-			resumes = "resumes where the route is: earlier records are not written again"
-			if source.Resume == route.ResumeAtPosition {
-				resumes += " (if this output has lost some that the input still has, first move the partition back to its position with mqbctl checkpoint set)"
-			}
+			resumes = "resumes where the route is: it " + remedy.AdoptsRoutePosition + ", unless you have moved the partition back"
 		} else if cl.hasLostPosition() {
-			resumes = describeLateStart(entry, source, cl.Partition)
+			resumes = describeLateStart(entry, partition)
 		}
 
 		if rec.SinkState != nil {
+			//advice:none it names a limit of this command
 			resumes += "; an appended file is first cut to its older length, but a Parquet or Avro file needs mqbctl checkpoint set"
 		}
 
@@ -251,7 +250,7 @@ func (cl claim) planAdoption(entry Entry, source route.SourceCapabilities, uid, 
 			why = append(why, fmt.Sprintf("the position was last kept in %s, the route keeps it in %s", mark.Store, store))
 			if !cl.exists {
 				return refuse(why[len(why)-1]+", which has no record",
-					"add that store or output again, or read only this partition again with mqbctl checkpoint reset "+entry.Name+" --partition "+cl.Partition)
+					remedy.StoreEmptied(partition))
 			}
 
 			then = append(then, "forgets the record in "+mark.Store)
@@ -282,8 +281,8 @@ func (cl claim) hasLostPosition() bool {
 }
 
 // describeLateStart says where a partition starts after markLate.
-func describeLateStart(entry Entry, source route.SourceCapabilities, partition string) string {
-	const readsAll = " (mqbctl checkpoint reset reads all)"
+func describeLateStart(entry Entry, late remedy.Partition) string {
+	source, partition, readsAll := late.Spec.InputCapabilities(), late.ID, " ("+remedy.StartOver(late)+")"
 	switch since := entry.Route.SinceOf(partition); {
 	case !since.IsZero():
 		return "starts at " + FormatTime(since) + ", the start time of the route" + readsAll
@@ -427,7 +426,7 @@ func (c *Catalog) moveRecords(ctx context.Context, entry Entry, def, spec defini
 
 	var out []Adoption
 	for _, cl := range claims {
-		hint := "mqbctl checkpoint adopt without --store first"
+		hint := "mqbctl checkpoint adopt without --store first" //advice:none that command shows its plan and its cost
 		moved := cl.Record.MovedTo
 		switch {
 		case cl.Err != nil:
@@ -461,6 +460,7 @@ func (c *Catalog) moveRecords(ctx context.Context, entry Entry, def, spec defini
 
 	next := entry.Route
 	next.Generation++
+	//advice:none it is a note in the history
 	next.Spec, next.Paused, next.Change = spec.YAML, paused, newChange(ctx, next.Generation, "checkpoint adopt")
 	if def.sink.Repeat == route.RepeatByName {
 		// The moved records may name older generations.

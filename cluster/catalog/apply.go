@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -248,6 +249,7 @@ func (c *Catalog) storeRoute(ctx context.Context, entry *Entry, def definition, 
 		isFailBack := opts.Position == positionAfterCopies
 		if entry != nil && entry.Route.Spec == def.YAML && (!isFailBack || entry.Route.AfterCopies) {
 			res := Result{Route: name, Outcome: Unchanged, Generation: entry.Route.Generation}
+			//advice:none programs read these values, and each command shows its cost
 			if !opts.since.IsZero() {
 				res.Position = "keeps its position; mqbctl checkpoint set moves it"
 			} else if opts.Position == PositionEarliest {
@@ -318,7 +320,7 @@ func (c *Catalog) describeStart(res *Result, spec *route.Spec, opts ApplyOptions
 	}
 
 	if res.ResetReadsAll {
-		res.Position += "; mqbctl checkpoint reset reads all"
+		res.Position += "; mqbctl checkpoint reset reads all" //advice:none programs read this value, and the command shows its cost
 	}
 }
 
@@ -383,7 +385,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, false, &Refusal{
 			Route:  entry.Name,
 			Reason: "its positions cannot be kept: " + redivision,
-			Hint:   "undo the change, or apply again with --position earliest to read everything again; " + rereadCost,
+			Hint:   def.adviseOnChange(old, false),
 		}
 	}
 
@@ -391,7 +393,7 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		return res, false, &Refusal{
 			Route:  entry.Name,
 			Reason: "its position may have another meaning now: " + strings.Join(res.Changes, ", "),
-			Hint:   "apply again with --position keep to continue from its position, or --position earliest to start again; with earliest, an output may get records twice",
+			Hint:   def.adviseOnChange(old, true),
 		}
 	}
 
@@ -421,11 +423,16 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 	return res, ok, err
 }
 
+// adviseOnChange returns the hint for a change from old after which the positions may be wrong. old has no Spec if it can't be read.
+func (d definition) adviseOnChange(old definition, mayKeep bool) string {
+	return remedy.RouteChanged(remedy.Partition{Spec: d.Spec}, mayKeep, old.Spec != nil && old.sameOutputs(d))
+}
+
 // checkSameStore refuses to keep a position if the new generation would not find its
 // record, because it has another name or is in another store.
 func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def definition) error {
 	name := entry.Name
-	const hint = "apply with --position earliest to start again; " + rereadCost
+	hint := def.adviseOnChange(old, false)
 	if old.Spec.SharedStorage != def.Spec.SharedStorage {
 		return &Refusal{Route: name, Reason: "shared_storage changes the names of its partitions", Hint: hint}
 	}
@@ -449,12 +456,13 @@ func (c *Catalog) checkSameStore(ctx context.Context, entry Entry, old, def defi
 	}
 
 	if before != after {
-		way := "move it with mqbctl checkpoint adopt --store and apply again"
+		//advice:none the positions only move to another store
+		way := "move it with `mqbctl checkpoint adopt " + name + " --store URL` and apply again"
 		if old.sink.Repeat == route.RepeatByTransaction || def.sink.Repeat == route.RepeatByTransaction {
 			way = "if both lead to the same database, keep the old address; otherwise run the old and the new output in a fanout first, then remove the old one"
 		}
 
-		return &Refusal{Route: name, Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after), Hint: way + ", or " + hint}
+		return &Refusal{Route: name, Reason: fmt.Sprintf("its position is in %s, but the new spec uses %s", before, after), Hint: way + "; or " + hint}
 	}
 
 	return c.checkFormerOutput(ctx, entry, old, def)

@@ -124,6 +124,7 @@ func (c *Catalog) planAll(ctx context.Context, defs []definition, others neighbo
 	for _, entry := range surplus {
 		res := c.previewDeletion(ctx, entry)
 		if res.Err == nil && c.storedOutboxSpec(&entry) != nil {
+			//advice:none the user has asked to delete this route, and that is refused while messages wait
 			res = refused(entry.Name, &Refusal{Route: entry.Name, Reason: "--atomic cannot wait for its outbox", Hint: "run mqbctl delete " + entry.Name + " first"})
 		}
 

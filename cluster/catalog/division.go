@@ -12,9 +12,6 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// rereadCost follows the advice to start a route again.
-const rereadCost = "the output then gets records twice, unless it replaces them by key"
-
 // divider is the config of an input whose settings decide which partition reads a record. A position belongs to
 // its partition, so none outlasts another division. Inputs that look at their data declare a Split instead.
 type divider interface {

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
@@ -74,11 +75,11 @@ func (c *Catalog) Purge(ctx context.Context, name string, discardsOutbox bool) (
 	}
 
 	if spec := c.storedOutboxSpec(&entry); spec != nil && !discardsOutbox {
-		if err := c.checkDrained(ctx, spec, deleteHint(name)); err != nil {
+		if err := c.checkDrained(ctx, spec, remedy.OutboxWaits(name)); err != nil {
 			return nil, err
 		}
 
-		if resume, err := c.stopDrained(ctx, entry, spec, deleteHint(name)); err != nil {
+		if resume, err := c.stopDrained(ctx, entry, spec, remedy.OutboxWaits(name)); err != nil {
 			resume()
 			return nil, err
 		}
@@ -106,6 +107,7 @@ func (c *Catalog) checkPurgeable(ctx context.Context, name string) error {
 
 	return &Refusal{
 		Route: name, Reason: "this node cannot open its endpoints: " + ended.problem,
+		//advice:none it removes less than the user has asked for
 		Hint: "fix that, choose another node with --server, or delete the route without --purge",
 	}
 }
@@ -119,6 +121,7 @@ func refusePurge(spec *route.Spec, list []Leftover, cause error) error {
 		}
 	}
 
+	//advice:none it removes less than the user has asked for
 	return &Refusal{Route: spec.Name, Reason: reason, Hint: "fix the cause and run the command again, or delete the route without --purge"}
 }
 

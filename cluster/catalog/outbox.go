@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
@@ -96,10 +97,6 @@ func (c *Catalog) applyWithOutbox(ctx context.Context, entry *Entry, old *route.
 	}
 
 	return res, c.applyDrainer(ctx, def)
-}
-
-func deleteHint(name string) string {
-	return "mqbctl pause " + name + " stops its input; delete it when the messages are sent, or with --discard-outbox"
 }
 
 func leaveHint(name string) string {
@@ -230,7 +227,7 @@ func (c *Catalog) deleteWithOutbox(ctx context.Context, name string, discards bo
 	}
 
 	if !discards {
-		hint := deleteHint(name)
+		hint := remedy.OutboxWaits(name)
 		if err := c.checkDrained(ctx, spec, hint); err != nil {
 			return err
 		}
@@ -277,6 +274,7 @@ func (c *Catalog) deleteDrainer(ctx context.Context, spec *route.Spec) error {
 	}
 
 	if c.storedOutboxSpec(intake) != nil {
+		//advice:none it names the route that the user means, whose deletion is refused while messages wait
 		return &Refusal{Route: spec.Name, Reason: "it drains the outbox of route " + intake.Name, Hint: "mqbctl delete " + intake.Name + " deletes both"}
 	}
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -62,7 +63,7 @@ func (c *Catalog) prune(ctx context.Context, defs []definition, results []Result
 func (c *Catalog) previewDeletion(ctx context.Context, entry Entry) Result {
 	leftovers, err := c.Leftovers(ctx, entry.Name)
 	if spec := c.storedOutboxSpec(&entry); err == nil && spec != nil && !spec.IsDrainer() {
-		err = c.checkDrained(ctx, spec, deleteHint(entry.Name))
+		err = c.checkDrained(ctx, spec, remedy.OutboxWaits(entry.Name))
 	}
 
 	if err != nil {

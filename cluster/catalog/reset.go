@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/lease"
@@ -218,11 +219,11 @@ func (c *Catalog) Reset(ctx context.Context, name, partition string) ([]Checkpoi
 }
 
 func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, entry Entry, def definition, all []Checkpoint, partition string) ([]Checkpoint, error) {
-	if caps := def.sink; caps.Repeat == route.RepeatByName && !caps.MatchesParts || caps.Window != "" {
+	if moved := (remedy.Partition{Spec: def.Spec, ID: partition}); !moved.RestartsAlone() {
 		return nil, &Refusal{
 			Route:  entry.Name,
 			Reason: fmt.Sprintf("cannot reset only partition %s: %s detects repeated records by the series of the whole route", partition, def.Spec.Output.Title()),
-			Hint:   partitionResetHint(entry.Name, def, partition),
+			Hint:   remedy.StartOver(moved),
 		}
 	}
 
@@ -265,21 +266,6 @@ func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, en
 	}
 
 	return reset, c.restartPartition(ctx, entry.Name, partition)
-}
-
-// partitionResetHint says what works if the output refuses the reset of one partition.
-func partitionResetHint(name string, def definition, partition string) string {
-	hint := "reset all partitions of the route"
-	if def.sink.Repeat == route.RepeatByName {
-		hint = "give the output a new path and use --position earliest, which starts all partitions again"
-	}
-
-	if def.Spec.InputCapabilities().Consumes {
-		return hint // it would remove the records that a move skips
-	}
-
-	return fmt.Sprintf("to lose nothing, %s; to leave the others alone, skip forward with mqbctl checkpoint set %s %s NUMBER, "+
-		"if the input has records up to its position; after a gap in a file, that skips the first NUMBER records of the new file", hint, name, partition)
 }
 
 // recreateRecord gives an empty record to a partition that has lost its own, or has left it in another store.
@@ -546,6 +532,7 @@ func (c *Catalog) ResetWarning(ctx context.Context, name string) (string, error)
 	}
 
 	for _, leg := range def.Spec.Outputs() {
+		//advice:none the command that moves the route prints it, before its cost
 		const orSkip = ", or first set existing_parts: skip to "
 
 		var alternative string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -22,7 +23,7 @@ func (c *Catalog) Trigger(ctx context.Context, name string, opts TriggerOptions)
 	case err != nil:
 		return 0, err
 	case def.Spec.Schedule == nil:
-		return 0, &Refusal{Route: name, Reason: "it has no schedule", Hint: "to read its input again, use mqbctl checkpoint reset"}
+		return 0, &Refusal{Route: name, Reason: "it has no schedule", Hint: remedy.StartOver(remedy.Partition{Spec: def.Spec})}
 	case !def.Spec.Enabled:
 		return 0, &Refusal{Route: name, Reason: "it has enabled: false", Hint: "enable it in its file, and apply that"}
 	case entry.Route.Paused:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/internal/steppath"
@@ -60,19 +61,19 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 		}
 
 		// Legs follow the route's record when they are claimed. One that is ahead must stay there.
-		hasRestoredLeg := false
+		moved, hasRestoredLeg := remedy.Partition{Spec: def.Spec, ID: partition}, false
 		if def.isComposed() {
-			if hasRestoredLeg, err = c.checkLegPositions(ctx, entry, partition, at); err != nil {
+			if hasRestoredLeg, err = c.checkLegPositions(ctx, moved, at); err != nil {
 				return err
 			}
 		}
 
 		check := func(old checkpoint.Record) error {
 			if hasRestoredLeg {
-				return checkRereading(entry, def.Spec, old, at) // the other legs skip what they have written
+				return checkRereading(moved, old, at) // the other legs skip what they have written
 			}
 
-			return checkPosition(entry, def, old, at)
+			return checkPosition(entry, def, moved, old, at)
 		}
 
 		before = slices.DeleteFunc(before, func(cp Checkpoint) bool { return cp.Leg != route.LegOut })
@@ -150,15 +151,15 @@ func keepDecisions(next *checkpoint.Record, old checkpoint.Record) {
 
 // checkLegPositions refuses a position that all legs have passed, or that is inside a promised part. It reports
 // whether a leg's position is before the route's. Legs commit first, so only a restore of its store does that.
-func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition string, at message.Position) (hasRestoredLeg bool, _ error) {
-	all, _, err := c.Checkpoints(ctx, entry.Name)
+func (c *Catalog) checkLegPositions(ctx context.Context, moved remedy.Partition, at message.Position) (hasRestoredLeg bool, _ error) {
+	all, _, err := c.Checkpoints(ctx, moved.Spec.Name)
 	if err != nil {
 		return false, err
 	}
 
 	records := map[string]checkpoint.Record{}
 	for _, cp := range all {
-		if cp.Partition == partition && (cp.Leg != route.LegOut || cp.Store == "") {
+		if cp.Partition == moved.ID && (cp.Leg != route.LegOut || cp.Store == "") {
 			records[cp.Leg] = cp.Record
 		}
 	}
@@ -172,7 +173,7 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 		record := records[leg.Record] // zero if its store is down
 		positions = append(positions, record.Position)
 		if end := record.PromisedEnd(); record.Position.Compare(at) < 0 && at.Compare(end) < 0 {
-			return false, refuseBefore(entry, "output "+leg.Name+" has promised a part", end)
+			return false, refuseBefore(moved, "output "+leg.Name+" has promised a part", end)
 		}
 	}
 
@@ -182,7 +183,7 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 
 	slowest := slices.MinFunc(positions, message.Position.Compare)
 	if at.Compare(slowest) < 0 {
-		return false, refuseBefore(entry, "its outputs skip the records that they have written", slowest)
+		return false, refuseBefore(moved, "its outputs skip the records that they have written", slowest)
 	}
 
 	isIncomplete := slices.ContainsFunc(all, func(cp Checkpoint) bool { return cp.Err != nil })
@@ -190,27 +191,27 @@ func (c *Catalog) checkLegPositions(ctx context.Context, entry Entry, partition 
 }
 
 // checkRereading refuses to go back if a step would give the restored leg other values than the other legs have got.
-func checkRereading(entry Entry, spec *route.Spec, old checkpoint.Record, at message.Position) error {
-	for _, step := range steppath.Middlewares(spec) {
+func checkRereading(moved remedy.Partition, old checkpoint.Record, at message.Position) error {
+	for _, step := range steppath.Middlewares(moved.Spec) {
 		if effects := step.Capabilities(); effects.Remembers && effects.Edits && at.Compare(old.Position) < 0 {
-			return refuseBefore(entry, step.Type+" would give other values for records that it has seen", old.Position)
+			return refuseBefore(moved, step.Type+" would give other values for records that it has seen", old.Position)
 		}
 	}
 
 	return nil
 }
 
-func refuseBefore(entry Entry, reason string, first message.Position) error {
+func refuseBefore(moved remedy.Partition, reason string, first message.Position) error {
 	return &Refusal{
-		Route:  entry.Name,
+		Route:  moved.Spec.Name,
 		Reason: fmt.Sprintf("%s, so a partition can only move forward, to %s or later", reason, strings.TrimLeft(first.Sort, "0")),
-		Hint:   "mqbctl checkpoint reset starts the whole route again",
+		Hint:   remedy.StartOver(moved),
 	}
 }
 
 // checkPosition refuses a position that would write the same records to two parts or
 // batches.
-func checkPosition(entry Entry, def definition, old checkpoint.Record, at message.Position) error {
+func checkPosition(entry Entry, def definition, moved remedy.Partition, old checkpoint.Record, at message.Position) error {
 	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" {
 		return nil
 	}
@@ -220,7 +221,7 @@ func checkPosition(entry Entry, def definition, old checkpoint.Record, at messag
 	}
 
 	if last := old.PromisedEnd(); at.Compare(last) < 0 {
-		return refuseBefore(entry, def.Spec.Output.Title()+" detects repeated records by the series of the whole route", last)
+		return refuseBefore(moved, def.Spec.Output.Title()+" detects repeated records by the series of the whole route", last)
 	}
 
 	return nil
@@ -261,14 +262,9 @@ func (c *Catalog) wakePartitions(ctx context.Context, name string) error {
 
 // resolvePosition asks the source of a route to parse a position.
 func (c *Catalog) resolvePosition(ctx context.Context, entry Entry, def definition, partition, value string) (at message.Position, err error) {
-	stored, _, err := c.readPartition(ctx, entry.Name, partition)
+	local, err := c.localPartition(ctx, entry.Name, partition)
 	if err != nil {
 		return at, err
-	}
-
-	if stored.Node != "" && stored.Node != c.cfg.Env.Node {
-		return at, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("the data of partition %s is on node %s", partition, stored.Node),
-			Hint: "use --server to ask that node"}
 	}
 
 	source, err := c.cfg.Registry.Source(def.Spec, c.cfg.Env)
@@ -277,13 +273,28 @@ func (c *Catalog) resolvePosition(ctx context.Context, entry Entry, def definiti
 	}
 
 	defer func() { err = errors.Join(err, source.Close()) }()
-	at, err = c.seek(ctx, def.Spec, source, connectors.Partition{ID: stored.ID, Node: stored.Node, Weight: stored.Weight, Attributes: stored.Attributes,
-		PartSource: stored.PartSource, PartNumber: stored.PartNumber}, value)
+	at, err = c.seek(ctx, def.Spec, source, local, value)
 	if connectors.Classify(err) == connectors.ClassPermanent {
 		return at, &Refusal{Route: entry.Name, Reason: err.Error()}
 	}
 
 	return at, err
+}
+
+// localPartition returns a partition whose data this node can read.
+func (c *Catalog) localPartition(ctx context.Context, name, partition string) (connectors.Partition, error) {
+	stored, _, err := c.readPartition(ctx, name, partition)
+	if err != nil {
+		return connectors.Partition{}, err
+	}
+
+	if stored.Node != "" && stored.Node != c.cfg.Env.Node {
+		return connectors.Partition{}, &Refusal{Route: name, Reason: fmt.Sprintf("the data of partition %s is on node %s", partition, stored.Node),
+			Hint: "use --server to ask that node"}
+	}
+
+	return connectors.Partition{ID: stored.ID, Node: stored.Node, Weight: stored.Weight, Attributes: stored.Attributes,
+		PartSource: stored.PartSource, PartNumber: stored.PartNumber}, nil
 }
 
 // seek converts a time, or a value of the source's own.
@@ -300,7 +311,7 @@ func (c *Catalog) seek(ctx context.Context, spec *route.Spec, source connectors.
 	seeker, ok := connectors.As[connectors.Seeker](source)
 	if !ok {
 		return message.Position{}, &Refusal{Route: spec.Name, Reason: fmt.Sprintf("%s does not support setting a position", spec.Input.Title()),
-			Hint: "mqbctl checkpoint reset starts at the beginning"}
+			Hint: remedy.StartOver(remedy.Partition{Spec: spec, ID: partition.ID})}
 	}
 
 	return seeker.Seek(ctx, partition, value)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -164,7 +165,7 @@ func (c *Catalog) timeSeeker(spec *route.Spec, source connectors.Source, since t
 	if !ok {
 		return nil, &Refusal{
 			Route: spec.Name, Reason: spec.Input.Title() + " cannot move a single partition to a time",
-			Hint: "move the whole route: mqbctl checkpoint set " + spec.Name + " " + FormatTime(since),
+			Hint: remedy.StartAtTime(remedy.Partition{Spec: spec}, FormatTime(since)),
 		}
 	}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -71,7 +72,7 @@ func (s *streamSource) Open(ctx context.Context, claim connectors.Claim) (connec
 		start = bookmark{next: next} // the end of a part
 	case start.next != next:
 		return nil, connectors.Permanent(fmt.Errorf("route %s: amqp: read stream %s: its position was stored without stream: true", s.spec.Name, s.config.Queue),
-			fmt.Sprintf("to resume there, run: mqbctl checkpoint set %s %s %d", s.spec.Name, claim.Partition.ID, start.next))
+			remedy.QueueWasStream(remedy.Partition{Spec: s.spec, ID: claim.Partition.ID}, start.next))
 	}
 
 	return s.openStreamReader(ctx, claim, start, 0)

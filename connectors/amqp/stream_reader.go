@@ -9,6 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -144,23 +146,27 @@ func (r *streamReader) resume(ctx context.Context) (*streamEntry, error) {
 	case err != nil:
 		return nil, err
 	case entry == nil:
-		r.noteGap("it ends before offset %d, which was read already", last)
+		r.noteGap(remedy.LogRewound(r.remedyPartition(), remedy.Unknown), "it ends before offset %d, which was read already", last)
 	case entry.offset > last:
 		return entry, nil
 	case r.read.checksum != 0 && bookmarkAfter(entry.offset, &entry.Delivery) != r.read:
-		r.noteGap("offset %d has another message now, so the stream was replaced", last)
+		r.noteGap(remedy.LogRewound(r.remedyPartition(), remedy.Unknown), "offset %d has another message now, so the stream was replaced", last)
 	}
 
 	r.hasBegun = true
 	return nil, nil
 }
 
-func (r *streamReader) noteGap(format string, args ...any) {
-	r.gap = fmt.Errorf("%s: %w (to continue with its oldest message, run: mqbctl checkpoint reset %s)", fmt.Sprintf(format, args...), connectors.ErrGap, r.spec.Name)
+func (r *streamReader) noteGap(hint, format string, args ...any) {
+	r.gap = fault.WithHint(fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), connectors.ErrGap), hint)
+}
+
+func (r *streamReader) remedyPartition() remedy.Partition {
+	return remedy.Partition{Spec: r.spec, ID: r.claim.Partition.ID}
 }
 
 func (r *streamReader) noteDeletedBefore(offset int64) {
-	r.noteGap("offsets %d to %d were deleted before they were read", r.read.next, offset-1)
+	r.noteGap(remedy.RecordsExpired(r.remedyPartition(), remedy.Count(offset-r.read.next)), "offsets %d to %d were deleted before they were read", r.read.next, offset-1)
 }
 
 // followsHole reports whether messages may be missing before the head. A running consumer finishes its
@@ -184,7 +190,7 @@ func (r *streamReader) checkHole(ctx context.Context) error {
 		r.wholeUntil = arrivedUntil
 	case r.head.offset == r.read.next+1:
 		// Usually this is the server's entry at the start of a segment. Nothing shows whether it was a message.
-		r.noteGap("offset %d was deleted before it was read, and may have been a message", r.read.next)
+		r.noteGap(remedy.RecordsExpired(r.remedyPartition(), 1), "offset %d was deleted before it was read, and may have been a message", r.read.next)
 	default:
 		r.noteDeletedBefore(r.head.offset)
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/mirrorloop"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -184,7 +185,7 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 				name += " (id " + now.id.String() + ")"
 			}
 
-			c.claim.Log.Warn(fmt.Sprintf("kafka: topic %s lacks records that its source %s still has: %s %s", name, c.source.topic, reason, copyAgainAdvice(c.claim)),
+			c.claim.Log.Warn(fmt.Sprintf("kafka: topic %s lacks records that its source %s still has: %s %s", name, c.source.topic, reason, c.copyAgainAdvice()),
 				"topic", c.target, logging.Surprise)
 		}
 	}
@@ -195,9 +196,8 @@ func (c *copiedPartition) check(ctx context.Context, target *committedLog, isNew
 	return nil
 }
 
-func copyAgainAdvice(claim connectors.Claim) string {
-	return "(mqbctl checkpoint reset " + claim.Route + " copies all records again, or those of one --partition; after mqbctl run, add --data-dir; " +
-		"to avoid repeats, first pause the route and empty its copies)"
+func (c *copiedPartition) copyAgainAdvice() string {
+	return "(" + remedy.CopyIncomplete(remedy.Topic{Route: c.claim.Route, Source: c.source.topic, Target: c.target}) + ")"
 }
 
 func groupReason(group string) string {

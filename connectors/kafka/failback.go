@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
@@ -64,8 +65,7 @@ func (r *reader) startAfterCopies(ctx context.Context, bounds offsetRange) (int6
 	}
 
 	if errors.As(err, &blockedError{}) {
-		partition := spec.Name + " " + r.claim.Partition.ID
-		err = connectors.Permanent(err, "choose the offset yourself with mqbctl checkpoint set "+partition+" OFFSET; after mqbctl run, add its --data-dir")
+		err = connectors.Permanent(err, remedy.FailbackUnsure(r.remedyPartition()))
 	}
 
 	if err != nil {

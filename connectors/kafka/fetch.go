@@ -10,6 +10,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -79,6 +81,10 @@ func (r *reader) fetchRecords(ctx context.Context) error {
 
 	if got.err != nil {
 		got.lease.Release()
+		if errors.Is(got.err, kerr.OffsetOutOfRange) {
+			return r.retryLater(ctx, r.explainOutOfRange(ctx))
+		}
+
 		return r.retryLater(ctx, r.explainFetchError(got.err))
 	}
 
@@ -143,7 +149,8 @@ func (r *reader) joinLeader(ctx context.Context) (err error) {
 		}
 
 		if end >= 0 && end < r.next {
-			return r.wrapError("fetch", fmt.Errorf("the log was truncated to offset %d after offset %d was read: %w", end, r.next, connectors.ErrGap))
+			err := fmt.Errorf("the log was truncated to offset %d after offset %d was read: %w", end, r.next, connectors.ErrGap)
+			return r.wrapError("fetch", fault.WithHint(err, remedy.LogCut(r.remedyPartition(), end)))
 		}
 	}
 
@@ -167,7 +174,7 @@ func (r *reader) findLeader(ctx context.Context) (partitionLeader, error) {
 	case err != nil:
 		return partitionLeader{}, metadataError{err}
 	case !isSameTopic(topic.id, r.topic):
-		return partitionLeader{}, r.wrapError("fetch", fmt.Errorf("the topic was deleted and created again: %w", connectors.ErrGap))
+		return partitionLeader{}, r.wrapError("fetch", replacedError(r.remedyPartition(), ""))
 	case topic.leaders[r.partition].address == "":
 		return partitionLeader{}, r.explainFetchError(kerr.LeaderNotAvailable)
 	}
@@ -199,21 +206,14 @@ func (r *reader) retryLater(ctx context.Context, err error) error {
 		r.retire()
 		return nil
 	case isUndescribed && errors.Is(err, kerr.UnknownTopicOrPartition):
-		deleted := cause.Cause{Kind: cause.Missing, Object: cause.Named("topic", r.name), Hint: deletedHint}
-		return r.wrapError("fetch", cause.Mark(fmt.Errorf("the topic was deleted: %w", connectors.ErrGap), deleted))
+		deleted := cause.Cause{Kind: cause.Missing, Object: cause.Named("topic", r.name)}
+		err := fault.WithHint(fmt.Errorf("the topic was deleted: %w", connectors.ErrGap), deletedHint(r.remedyPartition()))
+		return r.wrapError("fetch", cause.Mark(err, deleted))
 	}
 
 	return err
 }
 
-// deletedHint is for a topic in which the route has a position.
-const deletedHint = "create the topic again, then run mqbctl checkpoint reset ROUTE: the stored position belongs to the deleted topic"
-
 func (r *reader) explainFetchError(err error) error {
-	if errors.Is(err, kerr.OffsetOutOfRange) {
-		// Never resume at another position (invariant 10).
-		return r.wrapError("fetch", fmt.Errorf("offset %d is not in the log any more: %w", r.fetch.offset, connectors.ErrGap))
-	}
-
 	return r.wrapError(fmt.Sprintf("fetch from offset %d of", r.fetch.offset), err)
 }

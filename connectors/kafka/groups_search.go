@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -26,10 +27,6 @@ const (
 	// transactionPatience is the same for a scan. Brokers abort the transaction of a killed mirror after a minute.
 	transactionPatience = 90 * time.Second
 )
-
-// recopyAdvice spares the other topics, whose groups may have moved already.
-const recopyAdvice = "copy only this topic again, if no group or producer has moved to it: pause the route, delete the topic in the target, " +
-	"and run mqbctl checkpoint reset with --partition for each of its partitions"
 
 // blockedError is a reason against a move that waiting doesn't remove.
 type blockedError struct{ error }
@@ -230,7 +227,14 @@ func foreignAt(offset int64) error {
 }
 
 // mirroredLog is a partition on both sides.
-type mirroredLog struct{ source, target *committedLog }
+type mirroredLog struct {
+	source, target *committedLog
+	route          string
+}
+
+func (m mirroredLog) recopyAdvice() string {
+	return remedy.CopyIncomplete(remedy.Topic{Route: m.route, Source: m.source.topic, Target: m.target.topic})
+}
 
 // firstInSource returns the offset of the first committed record in a range, or -1.
 func (m mirroredLog) firstInSource(ctx context.Context, from, to int64) (int64, error) {
@@ -280,6 +284,6 @@ func (m mirroredLog) translate(ctx context.Context, offset, tail int64) (int64, 
 		return 0, foreignAt(before.offset)
 	default:
 		return 0, blocked("the target lacks the record at offset %d, which the mirror has skipped or the target has deleted "+
-			"(let the group read on in the source, or "+recopyAdvice+")", missing)
+			"(let the group read on in the source, or, %s)", missing, m.recopyAdvice())
 	}
 }

@@ -322,6 +322,7 @@ func (s *survey) translateAll(ctx context.Context, places []*groupPlace) {
 // openLog checks what all translations in a partition rely on.
 func (s *survey) openLog(place *groupPlace) (log mirroredLog, err error) {
 	var sourceErr, targetErr error
+	log.route = s.sink.spec.Name
 	log.source, sourceErr = s.source.log(place.inSource.Topic, place.inSource.Partition)
 	log.target, targetErr = s.target.log(place.inTarget.Topic, place.inTarget.Partition)
 	source, target := log.source.info, log.target.info
@@ -338,7 +339,7 @@ func (s *survey) openLog(place *groupPlace) (log mirroredLog, err error) {
 	case sourceErr != nil || targetErr != nil:
 		return log, cmp.Or(sourceErr, targetErr)
 	case !isSameTopic(at.topic, source.id), log.target.stretch.Target != "" && log.target.stretch.Target != target.id.String():
-		return log, blocked("one of the topics was deleted and created again (" + recopyAdvice + ")")
+		return log, blocked("one of the topics was deleted and created again (%s)", log.recopyAdvice())
 	}
 
 	return log, nil

@@ -240,7 +240,7 @@ func (s *sink) hasExpired(at time.Time, retention int64) bool {
 // others may be older.
 func (w *writer) warnOfExpiry(first *kgo.Record, topic topicSettings) {
 	if w.sink.mirror.isRestore && topic.retention > 0 && w.sink.hasExpired(first.Timestamp, topic.retention) {
-		w.sink.warnOnce(w.log, first.Topic, "kafka: restored records are older than the retention of their topic, so Kafka will soon delete them (create the topic anew with a longer retention.ms, run mqbctl checkpoint reset with --partition for each of its partitions, and restore again)")
+		w.sink.warnOnce(w.log, first.Topic, "kafka: restored records are older than the retention of their topic, so Kafka will soon delete them (raise its retention.ms at once; mqbctl verify then shows whether records are gone)")
 	}
 }
 

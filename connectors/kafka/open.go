@@ -9,7 +9,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/seekfrom"
@@ -71,14 +70,12 @@ func (r *reader) findStart(ctx context.Context) error {
 		return err
 	}
 
-	switch {
-	case !isSameTopic(from.topic, topic.id):
-		return r.wrapError("open", fmt.Errorf("the topic was deleted and created again: the position is of topic id %s, the brokers say %s: %w", kadm.TopicID(from.topic), topic.id, connectors.ErrGap))
-	case from.offset < log.start:
-		err := fmt.Errorf("offsets %d to %d were deleted before they were read: %w", from.offset, log.start-1, connectors.ErrGap)
-		return r.wrapError("open", fault.WithHint(err, remedy.RecordsExpired(remedy.Partition{Spec: r.claim.Spec, ID: r.claim.Partition.ID}, remedy.Count(log.start-from.offset))))
-	case from.offset > log.end:
-		return r.wrapError("open", fmt.Errorf("the log was truncated to offset %d, before the position %d: %w", log.end, from.offset, connectors.ErrGap))
+	if !isSameTopic(from.topic, topic.id) {
+		return r.wrapError("open", replacedError(r.remedyPartition(), fmt.Sprintf(": the position is of topic id %s, the brokers say %s", kadm.TopicID(from.topic), topic.id)))
+	}
+
+	if err := r.checkInLog(from.offset, log); err != nil {
+		return r.wrapError("open", err)
 	}
 
 	if r.claim.Spec.ExitOnEmpty {
@@ -136,7 +133,7 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 		if !r.claim.Late && !r.claim.Rewound {
 			start.offset = log.end
 			if first == "" && log.end > log.start {
-				r.claim.Log.Warn("kafka: the input has no group_id, so it skips the records that the topic has already (mqbctl checkpoint reset reads them)", "topic", r.name, logging.Surprise)
+				r.claim.Log.Warn("kafka: the input has no group_id, so it skips the records that the topic has already ("+remedy.StartOver(remedy.Partition{Spec: r.source.spec})+")", "topic", r.name, logging.Surprise)
 			}
 		}
 	}
@@ -153,12 +150,8 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 		}
 
 		offset, ok := committed.offset, committed.offset >= 0
-		if ok && (offset < log.start || offset > log.end) {
-			return position{}, r.wrapError("open", &connectors.Error{
-				Class: connectors.ClassGap,
-				Err:   fmt.Errorf("group %s is at offset %d, and the log has %d to %d: %w", r.source.config.GroupID, offset, log.start, log.end, connectors.ErrGap),
-				Hint:  "reset the offsets of the group, or use another group_id",
-			})
+		if err := r.checkInLog(offset, log); ok && err != nil {
+			return position{}, r.wrapError("open", fmt.Errorf("group %s is at offset %d: %w", r.source.config.GroupID, offset, err))
 		}
 
 		if ok {

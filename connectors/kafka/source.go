@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/combine"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
@@ -125,7 +126,7 @@ func (s *source) Partitions(ctx context.Context) ([]connectors.Partition, error)
 	s.deleted.noteListing(found)
 	switch {
 	case s.topics.isSingle() && missing != nil && s.wasListed.Load():
-		return nil, cause.Mark(missing, cause.Cause{Hint: deletedHint})
+		return nil, cause.Mark(missing, cause.Cause{Hint: "create the topic again; the route then says how to continue"})
 	case s.topics.isSingle() && missing != nil, s.spec.ExitOnEmpty && missing != nil && !s.wasListed.Load():
 		return nil, missing
 	case len(out) == 0:
@@ -166,8 +167,8 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		// once the topic is re-created with a new id (ErrGap, below).
 		return "", s.wrapError("identify "+p.ID, &connectors.Error{
 			Class: connectors.ClassRetryable,
-			Err:   cause.Mark(fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition), cause.Cause{Hint: deletedHint}),
-			Hint:  "the stored position belongs to this topic; if it was deleted, create it again and reset the position (mqbctl checkpoint reset)",
+			Err:   fmt.Errorf("the topic does not exist any more: %w", kerr.UnknownTopicOrPartition),
+			Hint:  deletedHint(remedy.Partition{Spec: s.spec, ID: p.ID}),
 		})
 	}
 
@@ -189,11 +190,7 @@ func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded 
 		return identity, nil
 	}
 
-	err = fmt.Errorf("the topic was deleted and created again: the record is of %s, the brokers say %s: %w", recorded, identity, connectors.ErrGap)
-	if !s.topics.isSingle() {
-		err = &connectors.Error{Class: connectors.ClassGap, Err: err, Hint: "to read the new topic, run mqbctl checkpoint reset " + s.spec.Name + " --partition " + p.ID}
-	}
-
+	err = replacedError(remedy.Partition{Spec: s.spec, ID: p.ID}, fmt.Sprintf(": the record is of %s, the brokers say %s", recorded, identity))
 	return "", s.wrapTopicError(s.topicOf(p), "identify "+p.ID, t.doubtGap(err))
 }
 

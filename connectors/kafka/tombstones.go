@@ -25,7 +25,7 @@ func (c *copiedPartition) checkTombstones(ctx context.Context, target *committed
 	source, err := c.findSource(ctx)
 	if err == nil && c.sink.mirror.input.mayHaveMissedTombstone(ctx, source, next, target, c.sink.now()) {
 		c.claim.Log.Warn(fmt.Sprintf("kafka: topic %s may keep keys that its source %s has deleted: %s %s",
-			c.target, c.source.topic, missedTombstoneReason, copyAgainAdvice(c.claim)), "topic", c.target, logging.Surprise)
+			c.target, c.source.topic, missedTombstoneReason, c.copyAgainAdvice()), "topic", c.target, logging.Surprise)
 	}
 }
 

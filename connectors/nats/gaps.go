@@ -10,7 +10,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -68,7 +70,8 @@ func (f *streamFeed) checkHead(info *jetstream.StreamInfo) error {
 	isSkipped := mirrorsSome(&info.Config) || info.Config.Mirror != nil && !f.begun
 	isReplaced := keepsLatest(&info.Config) && info.State.Msgs > 0
 	if !isSkipped && !isReplaced || f.isFull(info) || f.mayHaveExpired(info) {
-		return fmt.Errorf("sequences %d to %d were deleted before they were read: %w", f.firstOwed(), first-1, connectors.ErrGap)
+		err := fmt.Errorf("sequences %d to %d were deleted before they were read: %w", f.firstOwed(), first-1, connectors.ErrGap)
+		return fault.WithHint(err, remedy.RecordsExpired(f.partition, remedy.Count(first-f.firstOwed())))
 	}
 
 	if isReplaced && !f.hasNotedReplaced {

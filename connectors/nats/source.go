@@ -9,6 +9,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -38,7 +40,7 @@ func (s *source) Check(ctx context.Context) error {
 }
 
 // Identify implements connectors.Source.
-func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
+func (s *source) Identify(ctx context.Context, p connectors.Partition, recorded string) (string, error) {
 	if s.config.NoJetStream {
 		return "", s.Connect(ctx)
 	}
@@ -48,12 +50,12 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 		return "", err
 	}
 
-	return s.checkIdentity(stream, recorded)
+	return s.checkIdentity(stream, p, recorded)
 }
 
 // checkIdentity names a stream by the time of its creation. A stream that was deleted and
 // created again counts from 1 again, so the old position means nothing in it.
-func (s *source) checkIdentity(stream jetstream.Stream, recorded string) (string, error) {
+func (s *source) checkIdentity(stream jetstream.Stream, p connectors.Partition, recorded string) (string, error) {
 	info := stream.CachedInfo()
 	if info.Config.Retention != jetstream.LimitsPolicy && s.config.isPreview {
 		return "", connectors.Permanent(fmt.Errorf("route %s: nats: a preview could take messages from %s, which is a queue", s.spec.Name, s.describeStream()), "preview a mirror with the retention limits")
@@ -65,7 +67,8 @@ func (s *source) checkIdentity(stream jetstream.Stream, recorded string) (string
 
 	identity := fmt.Sprintf("nats:%s/%d", info.Config.Name, info.Created.UnixNano())
 	if recorded != "" && recorded != identity {
-		return "", s.wrapError("read "+s.describeStream(), fmt.Errorf("it was deleted and created again: %w", connectors.ErrGap))
+		err := fmt.Errorf("it was deleted and created again: %w", connectors.ErrGap)
+		return "", s.wrapError("read "+s.describeStream(), fault.WithHint(err, remedy.InputReplaced(remedy.Partition{Spec: s.spec, ID: p.ID}, "stream")))
 	}
 
 	return identity, nil

@@ -14,6 +14,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // consumerLife is how long the server keeps a consumer that requests nothing.
@@ -21,12 +23,13 @@ const consumerLife = 5 * time.Minute
 
 // streamFeed reads a stream through a consumer that lives as long as the run.
 type streamFeed struct {
-	conn     *connection
-	stream   jetstream.Stream
-	puller   *puller
-	log      *slog.Logger
-	subject  string
-	prefetch int
+	conn      *connection
+	stream    jetstream.Stream
+	puller    *puller
+	log       *slog.Logger
+	subject   string
+	prefetch  int
+	partition remedy.Partition
 
 	latest atomic.Pointer[pullRequest] // for closeFeed, which may run beside a read
 
@@ -57,12 +60,13 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 		return nil, err
 	}
 
-	if _, err := s.checkIdentity(stream, claim.Record.Source); err != nil {
+	if _, err := s.checkIdentity(stream, claim.Partition, claim.Record.Source); err != nil {
 		return nil, err
 	}
 
 	first, end := streamBounds(stream.CachedInfo())
 	feed := &streamFeed{conn: conn, stream: stream, subject: s.config.Subject, prefetch: s.config.PrefetchCount, last: uint64(end - 1)}
+	feed.partition = remedy.Partition{Spec: s.spec, ID: claim.Partition.ID}
 	config := &stream.CachedInfo().Config
 	feed.log, feed.keepsTimes = claim.Log, hasHoles(config) && config.MaxAge > 0
 	reader := newReader(conn, claim, feed)
@@ -76,7 +80,8 @@ func (s *source) openStream(ctx context.Context, claim connectors.Claim) (connec
 	next, resumed := claim.Record.Position.Number()
 	switch {
 	case resumed && next > end:
-		return nil, s.wrapError("read "+s.describeStream(), fmt.Errorf("it ends before sequence %d, which was read already: %w", next-1, connectors.ErrGap))
+		err := fmt.Errorf("it ends before sequence %d, which was read already: %w", next-1, connectors.ErrGap)
+		return nil, s.wrapError("read "+s.describeStream(), fault.WithHint(err, remedy.LogRewound(feed.partition, remedy.Count(end-first))))
 	case resumed:
 		feed.begun, feed.seenAt = true, parseTime(claim.Record.Position.Token)
 	case !claim.Times.Since.IsZero():

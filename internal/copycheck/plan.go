@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -67,13 +68,12 @@ func (p *plan) keepBothAdvice() string {
 	return "keep both sides, and let a new route with another group_id copy the source into a new topic"
 }
 
-func (p *plan) recopyAdvice(target Topic) string {
+func (p *plan) recopyAdvice(source string, target Topic) string {
 	if p.target.IsBackup || p.source.IsBackup || p.options.HasMoved {
 		return p.keepBothAdvice()
 	}
 
-	return fmt.Sprintf("%s. If the target has no records of its own or older ones that you need, you can replace it instead: pause the route, delete %s in the target, "+
-		"run mqbctl checkpoint reset %s --partition ID for each of its partitions, and resume", p.keepBothAdvice(), target.Name, p.options.Route)
+	return p.keepBothAdvice() + ". Or, if the target has no older records that you need, and " + remedy.CopyIncomplete(remedy.Topic{Route: p.options.Route, Source: source, Target: target.Name})
 }
 
 func (p *plan) addTopic(name string, source Topic) {
@@ -111,10 +111,10 @@ func (p *plan) comparePartitions(name string, source, target Topic, all int) boo
 	counts := fmt.Sprintf("it has %s in the target, but %d in the source", wording.Count(len(target.Logs), "partition"), original)
 	switch {
 	case len(target.Logs) < max(all, original) || hasMore && !p.options.HasMoved && hasRecordsBeyond(target, source):
-		p.add(KindTopic, name, "set like_source: true and no partitions on the output; then "+p.recopyAdvice(target), "%s, so its records can't keep their places", counts)
+		p.add(KindTopic, name, "set like_source: true and no partitions on the output; then "+p.recopyAdvice(name, target), "%s, so its records can't keep their places", counts)
 		return false
 	case hasMore && !p.options.HasMoved:
-		p.add(KindTopic, name, "if you want that, verify with --moved; otherwise "+p.recopyAdvice(target), "%s, so a producer that moves puts a key into another partition", counts)
+		p.add(KindTopic, name, "if you want that, verify with --moved; otherwise "+p.recopyAdvice(name, target), "%s, so a producer that moves puts a key into another partition", counts)
 	}
 
 	return true
@@ -163,7 +163,7 @@ func (p *plan) addPartition(name string, number int32, source, target Topic) *pa
 	}
 	next.reporter = reporter{
 		topic: name, number: number, sourceLog: next.source.Log, targetLog: next.target.Log,
-		recopy: p.recopyAdvice(target), keepBoth: p.keepBothAdvice(), catchUp: p.catchUpAdvice(), mayHaveMoved: !p.options.HasMoved && !p.target.IsBackup,
+		recopy: p.recopyAdvice(name, target), keepBoth: p.keepBothAdvice(), catchUp: p.catchUpAdvice(), mayHaveMoved: !p.options.HasMoved && !p.target.IsBackup,
 	}
 
 	if p.target.IsBackup {

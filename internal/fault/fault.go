@@ -110,7 +110,3 @@ func Classify(err error) Class {
 
 	return ClassRetryable
 }
-
-// RestoredLegAdvice follows ErrRegressed for one of several outputs. It resumes at the route's record, which may be in another store.
-const RestoredLegAdvice = "restore the newer store, or continue with mqbctl checkpoint adopt; if this output has lost records that the input still has, " +
-	"first move the partition back to its position with mqbctl checkpoint set"

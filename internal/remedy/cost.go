@@ -12,6 +12,15 @@ type Count int64
 // Unknown is the count of records that have no numbers.
 const Unknown Count = -1
 
+// Plus adds the count of another partition.
+func (c Count) Plus(other Count) Count {
+	if c < 0 || other < 0 {
+		return Unknown
+	}
+
+	return c + other
+}
+
 // of returns words such as "up to 10 records of orders-0". unknown begins them if there is no number.
 func (c Count) of(name, unknown string) string {
 	if c < 0 {

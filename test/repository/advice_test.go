@@ -15,7 +15,7 @@ import (
 
 // costlyAdvice matches the commands, flags and settings that reset, drop, skip, repeat or delete.
 var costlyAdvice = regexp.MustCompile(`checkpoint (reset|set|adopt|prune)\b|\b[Rr]eset (the|its|all|this) |\brecopy\b|sync drop|mqbctl delete|dlq (purge|set-aside)|` +
-	`--(purge|overwrite|no-resume|repair)\b|--position (earliest|latest)|pg_drop_replication_slot|[Dd]rop (its|the) slot|[Ee]mpty the |` +
+	`--(purge|discard-outbox|overwrite|no-resume|repair)\b|--position (earliest|latest)|pg_drop_replication_slot|[Dd]rop (its|the) slot|[Ee]mpty the |` +
 	`\b(on_\w+|existing_parts|tombstones|unknown_fields): (drop|skip|ignore|warn|delete)\b`)
 
 // notAdvice begins a comment that excuses the statement after it, or on its line. It must give the reason.

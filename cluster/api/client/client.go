@@ -117,6 +117,11 @@ func (c *Client) ResetCheckpoints(ctx context.Context, route, partition string) 
 	return v, c.call(ctx, http.MethodPost, routePath(route, "/checkpoints/reset"), api.ResetRequest{Partition: partition}, &v)
 }
 
+// MoveCost says what a reset or another move would cost. It changes nothing.
+func (c *Client) MoveCost(ctx context.Context, route string, req api.CostRequest) (v api.CostResult, err error) {
+	return v, c.call(ctx, http.MethodPost, routePath(route, "/checkpoints/cost"), req, &v)
+}
+
 // Apply applies the routes of a file. position is "", "keep", "earliest", "after-copies" or a time.
 func (c *Client) Apply(ctx context.Context, f api.File, position string, dryRun bool) (v api.ApplyResult, err error) {
 	return c.ApplyWith(ctx, api.ApplyRequest{File: f}, position, dryRun)

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/lists"
 )
@@ -45,18 +44,12 @@ mqbctl checkpoint reset.`,
 				warnBeforeReset(cmd.Context(), c, store, args[0])
 			}
 
+			if dry || !yes {
+				fmt.Fprintln(c.Err, cli.SafeText(describeCost(cmd.Context(), store, args[0], newCostRequest(req))))
+			}
+
 			if !dry {
-				was := ""
-				if len(v.Before) > 0 {
-					was = v.Before[0].Position
-				}
-
-				question := fmt.Sprintf("Move %s partition %s from %s to %s? The records in between are skipped, or written again.", args[0], args[1], cli.SafeText(was), cli.SafeText(v.Position))
-				if req.Partition == "" {
-					question = fmt.Sprintf("Move all partitions of %s to %s? The records in between are skipped, or written again.", args[0], req.Value)
-				}
-
-				if !yes && !c.Confirm(question) {
+				if !yes && !c.Confirm(moveQuestion(args[0], req, v)) {
 					return cli.NotConfirmed()
 				}
 
@@ -80,9 +73,30 @@ mqbctl checkpoint reset.`,
 	return cmd
 }
 
+func newCostRequest(move api.SetRequest) api.CostRequest {
+	if move.Partition == "" {
+		return api.CostRequest{Value: move.Value}
+	}
+
+	return api.CostRequest{Partitions: []string{move.Partition}, Value: move.Value}
+}
+
+func moveQuestion(route string, move api.SetRequest, planned api.SetResult) string {
+	if move.Partition == "" {
+		return fmt.Sprintf("Move all partitions of %s to %s?", route, move.Value)
+	}
+
+	from := ""
+	if len(planned.Before) > 0 && planned.Before[0].Position != "" {
+		from = " from " + planned.Before[0].Position
+	}
+
+	return fmt.Sprintf("Move %s partition %s%s to %s?", route, move.Partition, from, planned.Position)
+}
+
 func adoptCommand(c *cli.App) *cobra.Command {
 	var yes, dry bool
-	var store string
+	var store, dir string
 	cmd := &cobra.Command{
 		Use:   "adopt ROUTE",
 		Short: "Accept refused positions, or move them to another store",
@@ -94,9 +108,9 @@ writing records again does no harm.
 With --store, move the positions of the route to another checkpoint_store. Then change
 checkpoint_store in the route's file too, before you apply it again.`,
 		Args: cli.ExactArgs(1),
-		RunE: c.WithClient(func(cmd *cobra.Command, args []string, cl *client.Client) error {
+		RunE: withPositions(c, &dir, func(cmd *cobra.Command, args []string, positions positionStore) error {
 			req := api.AdoptRequest{Store: store, DryRun: true}
-			v, err := cl.AdoptCheckpoints(cmd.Context(), args[0], req)
+			v, err := positions.AdoptCheckpoints(cmd.Context(), args[0], req)
 			if err != nil {
 				return err
 			}
@@ -110,7 +124,7 @@ checkpoint_store in the route's file too, before you apply it again.`,
 				}
 
 				req.DryRun = false
-				if v, err = cl.AdoptCheckpoints(cmd.Context(), args[0], req); err != nil {
+				if v, err = positions.AdoptCheckpoints(cmd.Context(), args[0], req); err != nil {
 					return err
 				}
 			}
@@ -129,6 +143,7 @@ checkpoint_store in the route's file too, before you apply it again.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "show what would happen, but change nothing")
 	cmd.Flags().StringVar(&store, "store", "", "move the positions to the checkpoint_store with this `URL`")
+	cmd.Flags().StringVar(&dir, "data-dir", "", runDirUsage)
 	return cmd
 }
 

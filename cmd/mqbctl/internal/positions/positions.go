@@ -11,7 +11,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
-	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // Command returns mqbctl checkpoint.
@@ -83,47 +82,4 @@ func CheckpointsTable(w io.Writer, v api.Checkpoints) {
 			fmt.Fprintf(w, "\n%s: %s\n", cli.SafeText(r.Partition), cli.SafeText(r.Error))
 		}
 	}
-}
-
-func resetCommand(c *cli.App) *cobra.Command {
-	var yes bool
-	var partition, dir string
-	cmd := &cobra.Command{
-		Use:   "reset ROUTE",
-		Short: "Read the input of a route again from the start",
-		Long: `Read the input of a route again from the start. Running partitions are stopped and
-restart there.
-
-Without --partition, all records are written again as a new series. A table keeps
-its existing rows. A file or a directory of parts from an earlier series is refused,
-unless the route has existing_parts: skip.`,
-		Args: cli.ExactArgs(1),
-		RunE: withPositions(c, &dir, func(cmd *cobra.Command, args []string, store positionStore) error {
-			what := "route " + args[0]
-			if partition != "" {
-				what += " partition " + partition
-			} else {
-				warnBeforeReset(cmd.Context(), c, store, args[0])
-			}
-
-			if !yes && !c.Confirm("Read "+what+" again from the start and write its records again?") {
-				return cli.NotConfirmed()
-			}
-
-			v, err := store.ResetCheckpoints(cmd.Context(), args[0], partition)
-			if err != nil {
-				return err
-			}
-
-			return c.Print(v, func(w io.Writer) {
-				fmt.Fprintln(w, "reset; earlier positions:")
-				rows := lists.Map(v.Checkpoints, func(r api.Checkpoint) []string { return []string{r.Partition, r.Leg, r.Position, r.Series} })
-				cli.WriteTable(w, "PARTITION LEG POSITION SERIES", rows)
-			})
-		}),
-	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask for confirmation")
-	cmd.Flags().StringVar(&partition, "partition", "", "only this `partition`")
-	cmd.Flags().StringVar(&dir, "data-dir", "", runDirUsage)
-	return cmd
 }

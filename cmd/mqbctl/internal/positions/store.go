@@ -20,6 +20,8 @@ type positionStore interface {
 	Checkpoints(ctx context.Context, route string) (api.Checkpoints, error)
 	ResetCheckpoints(ctx context.Context, route, partition string) (api.Checkpoints, error)
 	SetCheckpoint(ctx context.Context, route string, req api.SetRequest) (api.SetResult, error)
+	AdoptCheckpoints(ctx context.Context, route string, req api.AdoptRequest) (api.AdoptResult, error)
+	MoveCost(ctx context.Context, route string, req api.CostRequest) (api.CostResult, error)
 }
 
 // withPositions is like withClient, but uses the directory of a flag if that is set.
@@ -59,6 +61,16 @@ func withLocalPositions(dir string, use func(positionStore) error) error {
 	defer closeState()
 
 	return use(api.Positions{Catalog: cat})
+}
+
+// describeCost returns a sentence on what a move costs. Older nodes can't tell, and the move may work although its input is down.
+func describeCost(ctx context.Context, store positionStore, route string, req api.CostRequest) string {
+	result, err := store.MoveCost(ctx, route, req)
+	if err != nil {
+		return "Records are skipped or written again, and mqb can't count them."
+	}
+
+	return result.Cost
 }
 
 // warnBeforeReset warns if a route would stop after all its partitions have moved. Errors are left to the move,

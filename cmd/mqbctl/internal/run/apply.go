@@ -1,15 +1,14 @@
 package run
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
 )
 
@@ -55,7 +54,7 @@ func (l *LocalRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list [
 		}
 	}
 
-	if err := l.applyFile(ctx, cat); err != nil {
+	if err := l.applyFile(ctx, cat, list); err != nil {
 		return err
 	}
 
@@ -71,7 +70,7 @@ func (l *LocalRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list [
 // applyFile applies the file. A change that makes a position meaningless is refused. But if
 // the route never committed anything, for example because its first configuration was
 // wrong, there is no position to lose and the route is created anew.
-func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
+func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog, list []catalog.Explanation) error {
 	apply := func() ([]catalog.Result, error) {
 		return cat.Apply(ctx, l.Text, catalog.ApplyOptions{
 			File: l.Name, LookupEnv: l.Job.env, Overrides: l.overrides, Position: catalog.Position(l.Options.Position), ExitOnEmpty: l.exitsOnEmpty,
@@ -80,8 +79,7 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 	results, err := apply()
 	anew := false
 	for _, r := range results {
-		var refused *catalog.Refusal
-		if !errors.As(r.Err, &refused) {
+		if !errors.As(r.Err, new(*catalog.Refusal)) {
 			continue
 		}
 
@@ -89,17 +87,10 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 			// Messages in an outbox count as committed.
 			if err := cat.Delete(ctx, r.Route); err == nil {
 				anew = true
-				continue
 			} else if !errors.As(err, new(*catalog.Refusal)) {
 				return err
 			}
 		}
-
-		if l.Hidden != "" { // a copy has no --position
-			refused.Hint = strings.Replace(refused.Hint, "apply again with --position earliest", "copy with --no-resume", 1)
-		}
-
-		refused.Hint = strings.Replace(refused.Hint, "apply again with --position", "mqbctl run "+l.Name+" --position", 1)
 	}
 
 	if err == nil && anew {
@@ -118,15 +109,16 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 		if r.Outcome == catalog.Unchanged && l.Options.Position == "after-copies" {
 			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it %s\n", r.Route, r.Position)
 		} else if r.Outcome == catalog.Unchanged && r.Position != "" {
-			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it keeps its position (move it with %s)\n", r.Route, l.moveCommand(r.Route))
+			fmt.Fprintf(l.Err, "note: route %s is unchanged, so it keeps its position (%s)\n", r.Route, l.adviseOnMove(list, r.Route))
 		}
 
 		if r.IgnoredEarliest != "" {
 			var advice string
 			if r.ResetReadsAll {
-				advice = " (to read all, run " + l.moveCommand(r.Route) + " after this run, and run again)"
+				advice = " (after this run: " + l.adviseOnMove(list, r.Route) + ")"
 			}
 
+			//advice:none it names the flag that the user has given
 			fmt.Fprintf(l.Err, "note: --position earliest has no effect on the new route %s, which %s%s\n", r.Route, r.IgnoredEarliest, advice)
 		}
 	}
@@ -134,14 +126,14 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog) error {
 	return nil
 }
 
-// moveCommand returns the command that moves an unchanged route to --position.
-func (l *LocalRun) moveCommand(name string) string {
-	move := "set " + name + " " + l.Options.Position
+// adviseOnMove says how to move a route to --position, which has had no effect.
+func (l *LocalRun) adviseOnMove(list []catalog.Explanation, name string) string {
+	whole := remedy.Partition{Spec: list[slices.IndexFunc(list, func(e catalog.Explanation) bool { return e.Spec.Name == name })].Spec}
 	if catalog.Position(l.Options.Position) == catalog.PositionEarliest {
-		move = "reset " + name
+		return remedy.StartOver(whole)
 	}
 
-	return "mqbctl checkpoint " + move + " --data-dir " + cmp.Or(l.Options.DataDir, ".")
+	return remedy.StartAtTime(whole, l.Options.Position)
 }
 
 // hasCommitted reports whether a run did more than claim the record.

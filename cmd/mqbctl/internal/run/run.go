@@ -133,7 +133,10 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	scr := cli.NewScreen(c.Err)
 	inner := *c
 	c = &inner
-	c.Err = scr
+	advice := j.newAdviceWriter(scr)
+	defer func() { err = advice.rewriteError(err) }()
+
+	c.Err = advice
 	if j.Summary != nil {
 		c.Out = j.Summary
 	}
