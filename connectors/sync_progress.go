@@ -41,4 +41,6 @@ type SyncAudit struct {
 	EqualAt time.Time
 	// Difference says how the target differs, and Problem why the last comparison gave no result.
 	Difference, Problem string
+	// Fix is the remedy for the Difference.
+	Fix string
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -43,7 +44,8 @@ func (s *Server) checkSync(ctx context.Context, name string) (checks []Check) {
 
 	for _, table := range progress.Tables {
 		if table.Audit != nil && table.Audit.Difference != "" {
-			checks = append(checks, Check{VerdictWarn, checkTables, name, table.Name + " differs from the source", "run mqbctl verify SOURCE TARGET, and add --repair to fix the rows"})
+			advice := cmp.Or(table.Audit.Fix, "run mqbctl verify SOURCE TARGET, which lists the rows") // a node of an older release sends no fix
+			checks = append(checks, Check{VerdictWarn, checkTables, name, table.Name + " differs from the source", advice})
 		}
 
 		if table.Unlogged == "" {

@@ -48,6 +48,8 @@ type SyncAudit struct {
 	// Difference says how the target differs, and Problem why the last comparison gave no result.
 	Difference string `json:"difference,omitempty"`
 	Problem    string `json:"problem,omitempty"`
+	// Fix is the remedy for the Difference.
+	Fix string `json:"fix,omitempty"`
 }
 
 // getSync asks a node that runs the sync, unless local=true.

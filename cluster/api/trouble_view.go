@@ -223,7 +223,7 @@ func (f *finding) describe(route string) (sentence, next string) {
 	case actors.CausePartial:
 		return "The sync can't follow all changes of some tables.", "Run `mqbctl doctor`, which names each table and the statement that fixes it."
 	case actors.CauseDiffers:
-		return "The audit has found that the target differs from the source.", "Run `mqbctl verify SOURCE TARGET` to list the rows, and add `--repair` to fix them."
+		return "The audit has found that the target differs from the source.", "Run `mqbctl doctor`, which names each table and the command that repairs it."
 	case kindUnassigned:
 		return "No node can run a partition: " + f.text + ".", "Look at `mqbctl nodes`. Start a node that can run the route, or take one back with `mqbctl undrain NODE`."
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -14,7 +15,7 @@ func (s *source) Leftovers() []connectors.Leftover {
 	input, output := s.spec.Input.Config.(*Config), s.spec.Output.Config.(*Config)
 	leftover := connectors.Leftover{
 		Kind: "state of sync", Name: s.sync.Name, Place: route.MaskURL(output.URL),
-		Advice: "run mqbctl sync drop SOURCE TARGET --name " + s.sync.Name,
+		Advice: remedy.SyncInTheWay(s.sync.Advice),
 		Locate: s.sync.FindSlot,
 		Remove: func(ctx context.Context, ended connectors.EndedRoute) error { return s.sync.EndRoute(ctx, ended.UID) },
 	}

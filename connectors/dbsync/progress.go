@@ -27,7 +27,7 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 		described := describeTable(table)
 		if s.sync.Auditor != nil && (table.Audit != nil || table.IsFollowed()) {
 			last := cmp.Or(table.Audit, &replica.AuditResult{Rows: -1})
-			described.Audit = &connectors.SyncAudit{Rows: last.Rows, EqualAt: last.EqualAt, Difference: last.Difference, Problem: last.Problem}
+			described.Audit = &connectors.SyncAudit{Rows: last.Rows, EqualAt: last.EqualAt, Difference: last.Difference, Fix: last.Fix, Problem: last.Problem}
 		}
 
 		progress.Tables = append(progress.Tables, described)

@@ -95,7 +95,7 @@ groups:
           severity: critical
         annotations:
           summary: The audit of sync {{ $labels.route }} has found that the target differs from the source.
-          action: Run mqbctl verify SOURCE TARGET to list the rows, and add --repair to fix them.
+          action: Run mqbctl doctor, which names each table and the command that repairs it.
 
   - name: mqb-cluster
     rules:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 var (
@@ -22,7 +23,23 @@ var (
 	ErrDeadlock = errors.New("two loads have the same rows")
 	// ErrValue means that the target can't hold a value.
 	ErrValue = errors.New("a value doesn't fit")
+	// ErrUnreadable means that no stream gets past a place in the log.
+	ErrUnreadable = errors.New("the log can't be read")
 )
+
+// MissingError says that the target lacks a table, or one of its columns.
+type MissingError struct {
+	Table  Name
+	Column string
+}
+
+func (e *MissingError) Error() string {
+	if e.Column == "" {
+		return "the target has no table " + e.Table.String()
+	}
+
+	return "the target's table " + e.Table.String() + " has no column " + e.Column
+}
 
 // Options configure a Source or a Target. Each system has the functions NewSource(Options) and
 // NewTarget(Options), which don't connect.
@@ -33,6 +50,8 @@ type Options struct {
 	TLS    *tls.Config
 	Access *access.Rules
 	Log    *slog.Logger
+	// Advice is how commands in advice name the sync.
+	Advice remedy.Sync
 	// Selection is for a source, and Values for a target.
 	Selection Selection
 	Values    convert.Settings

@@ -8,22 +8,25 @@ import (
 	"github.com/mqbridge/mqb/internal/convert"
 )
 
-// A fix in the source doesn't remove a value from the log, so the sync passes it only with a new copy.
+// A remedy that advises a change in the source ends with fixSourceRemedy. See TableToChange.
 const (
-	fixSourceRemedy = "change the value in the source, and run mqbctl sync recopy SOURCE TARGET TABLE"
+	fixSourceRemedy = "change the value in the source"
 	unfitRemedy     = "give the target's column a type that holds the value, leave the column out, or " + fixSourceRemedy
 	inexactRemedy   = "widen the target's column, or allow rounding with --on-inexact round; in a route, on_inexact: round"
 )
 
 // valueError is an ErrValue that knows its remedy.
-type valueError struct{ text, remedy string }
+type valueError struct {
+	from         *Table
+	text, remedy string
+}
 
 func (e *valueError) Error() string { return e.text }
 func (*valueError) Unwrap() error   { return ErrValue }
 
 // RefuseValue returns an ErrValue. The reason continues a sentence that begins with the column.
 func RefuseValue(from *Table, column int, reason, remedy string) error {
-	return &valueError{fmt.Sprintf("%v: column %s of %s %s", ErrValue, from.Columns[column].Name, from.Name, reason), remedy}
+	return &valueError{from, fmt.Sprintf("%v: column %s of %s %s", ErrValue, from.Columns[column].Name, from.Name, reason), remedy}
 }
 
 // WrapUnfit turns an error of package convert into an ErrValue, without the remedies that only routes have. It returns nil for nil.
@@ -49,4 +52,14 @@ func ValueRemedy(err error) string {
 	}
 
 	return unfitRemedy
+}
+
+// TableToChange returns the table of an ErrValue whose remedy changes the source, or nil. Such a change doesn't remove
+// the value from the log.
+func TableToChange(err error) *Table {
+	if refusal, ok := errors.AsType[*valueError](err); ok && strings.HasSuffix(refusal.remedy, fixSourceRemedy) {
+		return refusal.from
+	}
+
+	return nil
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -228,18 +228,11 @@ func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 
 	for _, set := range sets {
 		if table := f.byID[set.From.ID]; err == nil && set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
-			f.Log.Warn("the target lacks rows that the source has changed (run mqbctl verify --repair)", "table", table.Name.String())
+			missing := remedy.Differences{Tables: []string{set.From.Name.String()}, Wrong: remedy.Unknown}
+			f.Log.Warn("the target lacks rows that the source has changed", "table", table.Name.String(), "fix", remedy.SyncRowsDiffer(f.Advice, missing))
 			table.hasWarned = true
 		}
 	}
 
-	return explainOrder(err)
-}
-
-func explainOrder(err error) error {
-	if !errors.Is(err, db.ErrOrder) {
-		return err
-	}
-
-	return fault.Permanent(err, "drop the constraint in the target; or, if the target has wrong rows, run mqbctl sync recopy SOURCE TARGET TABLE")
+	return explainOrder(err, writes[0].to.table.Live)
 }

@@ -21,6 +21,8 @@ type AuditResult struct {
 	Rows int64 `json:"rows"`
 	// Difference says how the target differs, such as "1 different row". An audit that fails leaves it as it is.
 	Difference string `json:"difference,omitempty"`
+	// Fix is the remedy for the Difference.
+	Fix string `json:"fix,omitempty"`
 	// Problem says why the last audit proved neither equality nor a difference.
 	Problem string `json:"problem,omitempty"`
 	// Failures counts the audits since EqualAt.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // StoredChoices returns what the target remembers.
@@ -26,18 +27,19 @@ func (s *Sync) StoredChoices(ctx context.Context) (db.Choices, error) {
 
 // checkChoices refuses to continue a sync with other types or values than its tables have.
 func (s *Sync) checkChoices(known *state) error {
+	beginAgain := "leave it out; to begin again with an empty target, " + remedy.SyncInTheWay(s.Advice)
 	isTranslated := func(table *tableState) bool {
 		return table.newest() != nil && table.newest().System != s.Target.Traits().System
 	}
 	if s.Choices.Or(known.choices).IsFull() != known.choices.IsFull() && known.has(isTranslated) {
 		return fault.Permanent(errors.New("the setting schema decides the types of the columns, so it can't change after the copy has begun"),
-			"leave it out, or run mqbctl sync drop and begin again with an empty target")
+			beginAgain)
 	}
 
 	isRevoked := func(was, is string) bool { return was != "" && was != db.ChoiceFail && is != "" && is != was }
 	if known.has(isTranslated) && (isRevoked(known.choices.ZeroDates, s.Choices.ZeroDates) || isRevoked(known.choices.NULChars, s.Choices.NULChars)) {
 		return fault.Permanent(errors.New("the setting for zero dates or NUL characters can't change again, since the target may have rows that it has changed"),
-			"leave it out, or run mqbctl sync drop and begin again")
+			beginAgain)
 	}
 
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -89,7 +90,7 @@ func (s *sides) findSwapped(table db.Placement) conflict {
 		if owned != nil && !sync.IsFinished && sync.likeness >= enough && s.target.isReadInto(table.Name, owned) && !s.isEstablished(table) {
 			return conflict{
 				"the source and the target are swapped, since the sync " + sync.name + " copies in the opposite direction",
-				"-- Swap the two URLs. To reverse the direction, first end that sync with mqbctl sync finish or mqbctl sync drop.", true,
+				"-- Swap the two URLs. To reverse the direction, first end that sync with mqbctl sync finish. Or, with the URLs of that sync, " + remedy.SyncInTheWay(remedy.Sync{Name: sync.name}) + ".", true,
 			}
 		}
 	}
@@ -112,7 +113,7 @@ func (s *sides) findOwner(table db.Placement) conflict {
 
 			return conflict{
 				reason: "the owner is another sync, " + owner,
-				fix:    "-- Leave such tables out, or rename their schema. Or end that sync with mqbctl sync drop ITS_SOURCE TARGET --name " + sync.name + "." + resume,
+				fix:    "-- Leave such tables out, or rename their schema. Or, with the URLs of that sync, " + remedy.SyncInTheWay(remedy.Sync{Name: sync.name}) + "." + resume,
 			}
 		}
 	}
@@ -139,7 +140,7 @@ func (s *sides) findFinished(table db.Placement) conflict {
 		if s.target.Resolve(written) == s.target.Resolve(table.Name) {
 			return conflict{
 				"the sync " + sync.name + " from this source was finished, so the target may have newer rows",
-				"-- Check the order of the URLs. To discard these rows, first run mqbctl sync drop SOURCE TARGET --name " + sync.name + ".", true,
+				"-- Check the order of the URLs; " + remedy.SyncFinished(remedy.Sync{Name: sync.name}) + ".", true,
 			}
 		}
 	}
@@ -189,7 +190,7 @@ func (s *sides) findWipes(ctx context.Context, source db.Source, session db.Sess
 	for _, name := range wiped {
 		s.conflicts[name] = conflict{
 			reason: "the target has rows, and most selected tables of the source are empty",
-			fix:    "-- Check the order of the URLs: the source comes first. If it is right, empty the target's tables yourself.",
+			fix:    "-- Check the order of the URLs: the source comes first. If it is right, choose for each table. " + remedy.SyncTargetHasRows(false),
 		}
 	}
 

@@ -171,7 +171,7 @@ func (s *Sync) withTerm(ctx context.Context, use func(*run) error) error {
 func (s *Sync) withTermOf(ctx context.Context, job Job, use func(*run) error) error {
 	return s.withState(ctx, func(_ db.Session, known *state) error {
 		if known.IsFinished {
-			return errAlreadyFinished
+			return s.errAlreadyFinished()
 		}
 
 		if job.Yields && known.owner.ID != job.Owner.ID {
@@ -195,7 +195,7 @@ func (r *run) takeUnfinished(ctx context.Context) error {
 		return err
 	}
 
-	return errAlreadyFinished
+	return r.errAlreadyFinished()
 }
 
 // markFinished stops each later run.

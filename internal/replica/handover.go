@@ -9,12 +9,13 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // handover describes the sync as it is now, and finds the Finisher of its systems.
 func (s *Sync) handover(ctx context.Context, session db.Session, known *state) (db.Finisher, db.Handover, error) {
 	if known.rules.HasFilters() {
-		return nil, db.Handover{}, errHasFilters
+		return nil, db.Handover{}, s.errHasFilters()
 	}
 
 	s.applyExclusions(known.rules)
@@ -60,7 +61,7 @@ func (s *Sync) findFinisher(placements []db.Placement) (db.Finisher, error) {
 		return finisher, nil
 	}
 
-	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB, or from MySQL into PostgreSQL"), "run sync --drain, verify and sync drop instead")
+	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB, or from MySQL into PostgreSQL"), "run the sync with --drain, and verify it; then "+remedy.SyncInTheWay(s.Advice))
 }
 
 func (s *Sync) isWithinSystem(placements []db.Placement) bool {

@@ -12,7 +12,6 @@ import (
 )
 
 const (
-	gapHint = "to copy all tables again, run mqbctl sync recopy SOURCE TARGET --all"
 	// sourceTimeout keeps a source that hangs from hiding what the target knows.
 	sourceTimeout = 30 * time.Second
 	// commitWatch is how long Health waits for a commit, if no server can tell whether the sync runs.
@@ -81,7 +80,7 @@ func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state)
 	}
 
 	if log, err = inspector.InspectLog(ctx, known.Slot, known.delivered()); err == nil && known.Gap != "" {
-		return log, &fault.Error{Class: fault.ClassGap, Err: errors.New("the last run has stopped: " + known.Gap), Hint: gapHint}
+		return log, s.explainGap(ctx, known, &fault.Error{Class: fault.ClassGap, Err: errors.New("the last run has stopped: " + known.Gap)})
 	}
 
 	if fault.Classify(err) != fault.ClassGap {
@@ -93,16 +92,7 @@ func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state)
 		return log, err
 	}
 
-	return log, explainGap(err)
-}
-
-// explainGap adds the remedy, unless the source has done so.
-func explainGap(err error) error {
-	if explained, ok := errors.AsType[*fault.Error](err); ok && explained.Hint != "" {
-		return err
-	}
-
-	return &fault.Error{Class: fault.ClassGap, Err: err, Hint: gapHint}
+	return log, s.explainGap(ctx, known, err)
 }
 
 // findRun asks the target for its sessions. Otherwise a stream or a commit shows a run.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // ErrNoSync means that the target knows no sync with this name.
@@ -94,7 +95,14 @@ func (s *Sync) Status(ctx context.Context) (Status, error) {
 	}
 	defer session.Close()
 
-	return ReadStatus(ctx, session)
+	status, err := ReadStatus(ctx, session)
+	for _, table := range status.Tables {
+		if audit := table.Audit; audit != nil && audit.Difference != "" && audit.Fix == "" { // an older release stored no fix
+			audit.Fix = remedy.SyncRowsDiffer(s.Advice, remedy.Differences{Wrong: remedy.Unknown})
+		}
+	}
+
+	return status, err
 }
 
 // ReadPosition returns only Status.Position, which is much cheaper.
@@ -167,9 +175,7 @@ func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
 		}
 
 		for _, pattern := range patterns {
-			if !known.has(func(t *tableState) bool {
-				return t.Live != nil && !t.IsGone && matchesAny([]string{pattern}, t.Live.Name)
-			}) {
+			if !known.has(func(t *tableState) bool { return t.isNamedBy([]string{pattern}) }) {
 				return fault.Permanent(fmt.Errorf("no table that was copied matches %q", pattern), "mqbctl sync status lists the tables")
 			}
 		}
@@ -185,7 +191,7 @@ func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
 
 func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state, startsOver bool) error {
 	if known.IsFinished {
-		return errAlreadyFinished
+		return s.errAlreadyFinished()
 	}
 
 	purpose := known.nextIntent()

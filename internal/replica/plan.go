@@ -180,7 +180,7 @@ func (r *run) takeRequest() {
 
 	r.Request = r.request.ID
 	for _, table := range r.tables {
-		if table.Live != nil && !table.IsGone && matchesAny(r.request.Patterns, table.Live.Name) {
+		if table.isNamedBy(r.request.Patterns) {
 			table.NeedsCopy = true
 			r.saveTable(table)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // maxRepeats is how often the same round may begin. A few repeats are normal if they race with a migration.
@@ -33,7 +34,7 @@ func (r *run) checkProgress(placements []db.Placement) error {
 
 	cause := cmp.Or(strings.Join(waiting[:min(len(waiting), 3)], "; "), r.lastRefusal, "it doesn't get past "+string(r.Position))
 	return fault.Permanent(fmt.Errorf("the sync has repeated the same steps %d times without progress: %s", maxRepeats, cause),
-		"run mqbctl sync recopy SOURCE TARGET --all, and please report this")
+		"please report this; "+remedy.SyncStuck(r.Advice, remedy.Tables{}))
 }
 
 // setbackPatience lets a long series of migrations outdate any number of quick copies.

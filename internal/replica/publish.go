@@ -122,7 +122,7 @@ func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 	}
 
 	if len(replaced) > 0 {
-		if err := explainOrder(f.session.Replace(ctx, replaced)); err != nil {
+		if err := explainOrder(f.session.Replace(ctx, replaced), nil); err != nil {
 			return err
 		}
 	}
@@ -193,7 +193,7 @@ func (f *follower) rebuild(ctx context.Context, table *tableState) error {
 
 	f.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
 	table.HasLeftover = true
-	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, f.withNullDates(table.Live)))), table.Name)
+	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, f.withNullDates(table.Live))), nil), table.Name)
 }
 
 func (f *follower) reveal(ctx context.Context, table *tableState) error {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -72,9 +73,13 @@ func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state
 			return nil, err
 		}
 
+		fix := "-- Restore its key"
+		if table.IsCreated { // a new copy doesn't rebuild a table of the user
+			fix += "; or, " + remedy.SyncTableDamaged(s.Advice, remedy.Tables{Names: []string{table.Live.Name.String()}, Rows: placement.From.Rows})
+		}
+
 		problems.AddSpoiling(existing != nil && checkKey(placement, existing) != nil && checkKey(db.Placement{From: table.Live}, existing) != nil,
-			fmt.Sprintf("%s of the target no longer has the key of the source (%s)", table.Name, strings.Join(keyNames(table.Live), ", ")),
-			"-- Restore its key, or run mqbctl sync recopy SOURCE TARGET "+table.Live.Name.String())
+			fmt.Sprintf("%s of the target no longer has the key of the source (%s)", table.Name, strings.Join(keyNames(table.Live), ", ")), fix+".")
 	}
 
 	return problems, nil

@@ -20,7 +20,7 @@ func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Pla
 	}
 
 	if s.Choices.IsFull() && all.HasFilters() {
-		return nil, errHasFilters
+		return nil, s.errHasFilters()
 	}
 
 	tables, earlier := versionsOf(placements), known.knownVersions()

@@ -5,14 +5,18 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
-var (
-	errHasFilters = fault.Permanent(errors.New("a sync with filters can't be finished or given the full schema, since its foreign keys may lack their rows"),
-		"mqbctl sync drop ends it and keeps the tables")
-	errHasRules = fault.Permanent(errors.New("a sync with filters or masks can't be switched, since its target lacks data of the source"),
-		"end it with mqbctl sync drop, or with mqbctl sync finish if it has only masks")
-)
+func (s *Sync) errHasFilters() error {
+	return fault.Permanent(errors.New("a sync with filters can't be finished or given the full schema, since its foreign keys may lack their rows"),
+		"to end it, "+remedy.SyncInTheWay(s.Advice))
+}
+
+func (s *Sync) errHasRules() error {
+	return fault.Permanent(errors.New("a sync with filters or masks can't be switched, since its target lacks data of the source"),
+		"if it has only masks, end it with mqbctl sync finish; otherwise "+remedy.SyncInTheWay(s.Advice))
+}
 
 // isMasked also counts the given masks, since the schema is prepared before the target stores them.
 func (s *Sync) isMasked(known *state) bool {

@@ -21,8 +21,7 @@ var (
 	// ErrFinished means that the target has become a database of its own.
 	ErrFinished = errors.New("this sync was finished, and the target no longer follows the source")
 
-	errAlreadyFinished = fault.Permanent(ErrFinished, "to begin a new one, run mqbctl sync drop first")
-	errOtherOwner      = fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
+	errOtherOwner = fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
 	// errReplan ends a round. The next one begins with what was committed.
 	errReplan = errors.New("the tables have changed")
 )
@@ -112,10 +111,9 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 
 	if fault.Classify(err) == fault.ClassGap {
 		r.storeGap(ctx, err)
-		return &fault.Error{Class: fault.ClassGap, Err: err, Hint: gapHint}
 	}
 
-	return r.nameTables(err)
+	return r.nameTables(r.advise(ctx, err))
 }
 
 func (r *run) closeSession() {
@@ -208,7 +206,7 @@ func (r *run) inspect(ctx context.Context) error {
 
 	switch last := r.owner; {
 	case r.IsFinished:
-		return errAlreadyFinished
+		return r.errAlreadyFinished()
 	case last.ID == r.Owner.ID && last.Epoch > r.Owner.Epoch:
 		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
 	case last.ID != r.Owner.ID && r.Yields:

@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // intent is what a command is going to do with the two sides.
@@ -79,9 +80,9 @@ func (s *Sync) recognizeSource(ctx context.Context, known *state, purpose intent
 		identity = "on another server"
 	}
 
-	hint := "check both URLs; a second sync needs another name; to replace all rows with those of this source, run mqbctl sync recopy SOURCE TARGET --all"
+	hint := remedy.SyncSourceReplaced(s.Advice)
 	if purpose == toEnd {
-		hint = "check both URLs; if the source is gone for good, run mqbctl sync drop SOURCE TARGET --target-only"
+		hint = remedy.SyncSourceGone(s.Advice)
 	}
 
 	return likeness, &fault.Error{Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", known.Identity, identity), Hint: hint}

@@ -138,7 +138,7 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 // checkSwitch changes nothing, and disturbs no running sync.
 func (a *attempt) checkSwitch(ctx context.Context, session db.Session, known *state) error {
 	if known.rules.EditsRows() {
-		return errHasRules
+		return a.errHasRules()
 	}
 
 	_, canFence := a.Source.(db.Switcher)
@@ -211,7 +211,7 @@ func (a *attempt) prepareTarget(ctx context.Context, r *run) error {
 func (a *attempt) announce(ctx context.Context, known *state) error {
 	decided := known.switching
 	if !decided.IsDecided {
-		return errAlreadyFinished
+		return a.errAlreadyFinished()
 	}
 
 	if err := a.requireSealed(ctx, decided); err != nil {

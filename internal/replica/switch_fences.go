@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // Fences returns a warning for each side that a switch may have fenced.
@@ -36,6 +37,7 @@ func (s *Sync) describeFences(ctx context.Context, known *state, hasSource bool)
 	}
 
 	warnings.Warn(isFenced, "a switch has fenced the source against writes", fence.RemovalSQL()+" -- in the source, only if no application writes to the target")
+	//advice:none it says when the fence may go, and doesn't advise a drop
 	warnings.Warn(known.targetFence != "", "a switch has fenced the target against the writes of applications",
 		s.fenceOf(switchState{ID: known.targetFence}).RemovalSQL()+" -- in the target, only after sync drop; sync switch and sync finish remove it")
 	return warnings
@@ -58,7 +60,7 @@ func (s *Sync) requireSealed(ctx context.Context, last switchState) error {
 	}
 
 	return fault.Permanent(fmt.Errorf("%w, but the source doesn't have the fence of that switch, and may have newer rows", ErrFinished),
-		"check both URLs and their order; mqbctl sync drop removes what is left of the sync")
+		"check both URLs and their order; "+remedy.SyncFinished(s.Advice))
 }
 
 // fenceFinder is the Session of a target that may have been the source of a switch.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/message"
 )
@@ -22,6 +23,8 @@ type Sync struct {
 	Target db.Target
 	Settings
 	Log *slog.Logger
+	// Advice is db.Options.Advice.
+	Advice remedy.Sync
 	// Excluder is db.Selection.Remembered of the source. It may be nil if no columns are left out.
 	Excluder *rules.Excluder
 	// PairFinisher hands the source over to a target of another system. It may be nil.
@@ -134,7 +137,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 	}
 
 	if known.IsFinished {
-		return nil, errAlreadyFinished
+		return nil, s.errAlreadyFinished()
 	}
 
 	if err := s.checkChoices(known); err != nil {
@@ -287,7 +290,7 @@ func (s *Sync) checkExisting(ctx context.Context, session db.Session, table db.P
 	hasRows, err := session.HasRows(ctx, table.Name)
 	if hasRows && !s.Overwrite {
 		problems = append(problems, db.Problem{
-			What: fmt.Sprintf("%s of the target has rows, which the sync would replace", table.Name), Fix: "-- Empty or rename the table, or allow this with --overwrite (overwrite: true).",
+			What: fmt.Sprintf("%s of the target has rows, which the sync would replace", table.Name), Fix: "-- " + remedy.SyncTargetHasRows(true),
 		})
 	}
 
@@ -308,7 +311,7 @@ func checkKey(table db.Placement, existing *db.Table) *db.Problem {
 	columns := strings.Join(want, ", ")
 	return &db.Problem{
 		What: fmt.Sprintf("%s of the target doesn't have the key of the source (%s)", table.Name, columns),
-		Fix:  fmt.Sprintf("-- Run ALTER TABLE %s ADD PRIMARY KEY (%s), or drop the table so that it is created again.", table.Name, columns),
+		Fix:  fmt.Sprintf("-- Run ALTER TABLE %s ADD PRIMARY KEY (%s), or rename the table so that the sync creates a new one.", table.Name, columns),
 	}
 }
 

@@ -79,8 +79,6 @@ const (
 	CodeInternal        = "XX000"
 )
 
-const RecopyHint = "if the target's table was changed by hand, run mqbctl sync recopy SOURCE TARGET TABLE"
-
 // remedies are hints by SQLSTATE.
 var remedies = map[string]string{
 	"28000":      "let the user connect, in pg_hba.conf or in the access rules of your provider",
@@ -117,9 +115,9 @@ func (s *Side) WrapError(operation string, err error) error {
 	case isMissing && s.side == "source": // it was dropped a moment ago
 		return err
 	case code == CodeNotNull:
-		return fault.Permanent(err, db.AllowNullRemedy+"; "+RecopyHint)
+		return fault.Permanent(err, db.AllowNullRemedy)
 	case isMissing:
-		return fault.Permanent(err, RecopyHint)
+		return fault.Permanent(err, "if the target's table was changed by hand, undo that")
 	case class == ClassConnection || class == ClassSuspect:
 		return fault.Connection(err)
 	case class == ClassPermanent || class == ClassData:

@@ -6,6 +6,7 @@ import (
 	"regexp"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wording"
 )
 
@@ -29,17 +30,16 @@ func UnreadSlots(ctx context.Context, server Querier) (slots []db.UnreadSlot, er
 	}
 
 	for _, slot := range listed {
-		owner, drop := "a route or another program", "SELECT pg_drop_replication_slot('"+slot.Name+"');"
-		if match := syncSlot.FindStringSubmatch(slot.Name); match != nil {
-			// One statement, so that the publications stay if the slot is in use again.
-			owner = "a sync named " + match[1]
-			drop = fmt.Sprintf("DO $$ BEGIN PERFORM pg_drop_replication_slot('%s'); DROP PUBLICATION IF EXISTS %[1]s, %[1]s_inserts; END $$;", slot.Name)
+		owner, isOfSync := "a route or another program", syncSlot.MatchString(slot.Name)
+		advice, drop := remedy.SlotUnread(slot.Name, slot.Database, isOfSync)
+		if isOfSync {
+			owner = "a sync named " + syncSlot.FindStringSubmatch(slot.Name)[1]
 		}
 
 		slots = append(slots, db.UnreadSlot{
 			Name: slot.Name, Bytes: slot.Bytes, Drop: drop,
 			Warning: fmt.Sprintf("nobody is reading slot %s of %s, and the source keeps %s of log for it", slot.Name, owner, wording.Size(slot.Bytes)),
-			Advice:  "its reader may only be stopped or copying, and can't continue without it; if that reader is gone for good, run this in the source's database " + slot.Database,
+			Advice:  advice,
 		})
 	}
 

@@ -147,7 +147,7 @@ func (s *Session) describeIndex(index Index) db.Index {
 func (s *Session) DescribeExisting(ctx context.Context, name db.Name) (*Table, error) {
 	existing, err := s.db.ReadTable(ctx, name)
 	if existing == nil && err == nil {
-		err = fault.Permanent(fmt.Errorf("the target has no table %s", name), "create it, or copy the table again")
+		err = fault.Permanent(&db.MissingError{Table: name}, "")
 	}
 
 	return existing, err
@@ -185,7 +185,7 @@ func (s *Session) planWrites(ctx context.Context, from *db.Table, name db.Name) 
 	for i := range from.Columns {
 		to := existing.Find(from.Columns[i].Name)
 		if to == nil {
-			return nil, MissingColumnError(from.Columns[i].Name)
+			return nil, fault.Permanent(&db.MissingError{Table: name, Column: from.Columns[i].Name}, "")
 		}
 
 		if p.To = append(p.To, to); !to.IsComputed {

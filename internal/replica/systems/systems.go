@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -27,6 +28,7 @@ import (
 	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
 	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/replica/verify"
@@ -147,7 +149,7 @@ func Open(config Config) (*replica.Sync, error) {
 	config.Name = cmp.Or(config.Name, defaultName(config.SourceURL))
 	options := db.Options{
 		Sync: config.Name, Access: config.Access, Log: config.Log, OnSubstitute: warnOfSubstitutes(config.Log),
-		Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity, Choices: config.Choices,
+		Selection: config.Selection, Values: config.Values, SetsIdentity: config.SetsIdentity, Choices: config.Choices, Advice: config.advice(),
 	}
 	from, _ := FindSource(config.SourceURL)
 	excluder := &rules.Excluder{System: from.Name}
@@ -170,7 +172,7 @@ func Open(config Config) (*replica.Sync, error) {
 		return nil, errors.Join(err, source.Close())
 	}
 
-	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log, Excluder: excluder, OpenOpposite: given.openOpposite}
+	sync := &replica.Sync{Source: source, Target: target, Settings: config.Settings, Log: config.Log, Advice: options.Advice, Excluder: excluder, OpenOpposite: given.openOpposite}
 	if from.Name == message.SystemMySQL && to.Name == message.SystemPostgres {
 		sync.PairFinisher = mysqlpg.NewFinisher(source, options)
 	}
@@ -180,6 +182,23 @@ func Open(config Config) (*replica.Sync, error) {
 	}
 
 	return sync, nil
+}
+
+// advice has the flags that a command needs for this sync. With --tables, verify doesn't take the stored names of schemas.
+func (c Config) advice() (sync remedy.Sync) {
+	if c.Name != defaultName(c.SourceURL) {
+		sync.Name = c.Name
+	}
+
+	for _, schema := range slices.Sorted(maps.Keys(c.Schemas)) {
+		sync.VerifyFlags = append(sync.VerifyFlags, "--rename-schemas", schema+"="+c.Schemas[schema])
+	}
+
+	if c.Values.OnInexact == "round" {
+		sync.VerifyFlags = append(sync.VerifyFlags, "--on-inexact", "round")
+	}
+
+	return sync
 }
 
 func (c Config) openOpposite(name string) (*replica.Sync, error) {

@@ -98,18 +98,33 @@ func (a Auditor) auditTable(ctx context.Context, audit *replica.Audit, table db.
 		return ctx.Err()
 	}
 
-	result, err := audit.Store(ctx, table.Name, func(result *replica.AuditResult) { recordAudit(result, report, failure) })
+	result, err := audit.Store(ctx, table.Name, func(result *replica.AuditResult) {
+		recordAudit(result, report, failure)
+		a.advise(result, table, report, failure)
+	})
 	switch log := a.Sync.Log.With("table", table.Name.String()); {
 	case err != nil || result == nil:
 	case result.Problem != "":
 		log.Warn("the audit could not compare all rows of a table, and will try again", "reason", result.Problem)
 	case result.Difference != "":
-		log.Error("the target differs from the source", "difference", result.Difference, "fix", "run mqbctl verify SOURCE TARGET --repair, or mqbctl sync recopy")
+		log.Error("the target differs from the source", "difference", result.Difference, "fix", result.Fix)
 	default:
 		log.Info("the audit has found a table equal", "rows", result.Rows)
 	}
 
 	return err
+}
+
+// advise sets the fix of a result. A repair can't bring a table or a column back.
+func (a Auditor) advise(result *replica.AuditResult, table db.Placement, report TableReport, failure error) {
+	switch report.Name, report.From = table.Name, table.From; {
+	case result.Difference == "":
+		result.Fix = ""
+	case errors.As(failure, new(shapeProblem)):
+		result.Fix = adviseRecopy(a.Sync.Advice, table.From)
+	case failure == nil:
+		result.Fix = Advise(a.Sync.Advice, true, report)
+	}
 }
 
 // compare returns a shapeProblem only if it is still there when the sync has dealt with all migrations.

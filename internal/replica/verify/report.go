@@ -2,8 +2,10 @@ package verify
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // Report is the result of Run.
@@ -30,6 +32,8 @@ const (
 type TableReport struct {
 	// Name is that in the target.
 	Name db.Name `json:"name"`
+	// From is the table of the source.
+	From *db.Table `json:"-"`
 	// Problem says why the rows were not compared, such as "the target has no column total".
 	Problem string `json:"problem,omitempty"`
 	// Rows counts those of the source.
@@ -74,6 +78,43 @@ type Difference struct {
 
 // Found counts the rows that differed before any repair.
 func (t TableReport) Found() int64 { return t.Changed + t.Missing + t.Extra }
+
+// Differences describes the repair of some tables.
+func Differences(tables ...TableReport) (rows remedy.Differences) {
+	for _, table := range tables {
+		rows.Tables = append(rows.Tables, table.From.Name.String())
+		rows.Wrong, rows.Extra = rows.Wrong+remedy.Count(table.Changed+table.Missing), rows.Extra+remedy.Count(table.Extra)
+	}
+
+	if slices.ContainsFunc(tables, func(table TableReport) bool { return table.HasMore }) {
+		rows.Wrong = remedy.Unknown
+	}
+
+	return rows
+}
+
+// Advise returns the remedy for tables that differ. Only a sync can copy a table again.
+func Advise(sync remedy.Sync, hasSync bool, tables ...TableReport) string {
+	var advice []string
+	var repairable []TableReport
+	for _, table := range tables {
+		if table.HasMore && hasSync {
+			advice = append(advice, "too many rows of "+table.Name.String()+" differ: "+adviseRecopy(sync, table.From))
+		} else {
+			repairable = append(repairable, table)
+		}
+	}
+
+	if len(repairable) > 0 {
+		advice = append(advice, remedy.SyncRowsDiffer(sync, Differences(repairable...)))
+	}
+
+	return strings.Join(advice, "; ")
+}
+
+func adviseRecopy(sync remedy.Sync, table *db.Table) string {
+	return remedy.SyncTableDamaged(sync, remedy.Tables{Names: []string{table.Name.String()}, Rows: table.Rows})
+}
 
 // IsClean reports whether the table was compared, and is equal now except for its busy rows.
 func (t TableReport) IsClean() bool { return t.Problem == "" && !t.HasMore && t.Repaired == t.Found() }

@@ -51,6 +51,8 @@ type Options struct {
 	Memory int64
 	// OnTable is called before a table is compared. It may be nil.
 	OnTable func(name db.Name, done, all int)
+	// OnRepair is called before a table is repaired. It may be nil.
+	OnRepair func(TableReport)
 }
 
 // verifier is one call of Run, or one audit of a table.
@@ -224,7 +226,7 @@ const (
 )
 
 func (v *verifier) compareTable(ctx context.Context, placement db.Placement, report *TableReport) error {
-	*report = TableReport{Name: placement.Name}
+	*report = TableReport{Name: placement.Name, From: placement.From}
 	c := &comparison{verifier: v, Placement: placement, report: report}
 
 	var found problem
@@ -246,6 +248,10 @@ func (v *verifier) compareTable(ctx context.Context, placement db.Placement, rep
 
 	if report.Refusal = c.refuseRepair(); report.Refusal != "" {
 		return nil
+	}
+
+	if v.OnRepair != nil {
+		v.OnRepair(*report)
 	}
 
 	v.damaged = append(v.damaged, c)

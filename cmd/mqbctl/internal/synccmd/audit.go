@@ -14,10 +14,10 @@ import (
 // writeAudits writes what --verify-every has found, or nothing if no table was audited.
 func writeAudits(w io.Writer, tables []replica.TableStatus) {
 	var rows [][]string
-	var isAudited, differs bool
+	var isAudited bool
 	for _, table := range tables {
 		if table.Audit != nil {
-			isAudited, differs = true, differs || table.Audit.Difference != ""
+			isAudited = true
 			rows = append(rows, append([]string{table.Name.String()}, auditCells(table.Audit)...))
 		} else if table.IsFollowed() {
 			rows = append(rows, []string{table.Name.String(), "", "", ""})
@@ -29,8 +29,10 @@ func writeAudits(w io.Writer, tables []replica.TableStatus) {
 		cli.WriteTable(w, "TABLE\tROWS\tEQUAL\tAUDITED", rows)
 	}
 
-	if differs {
-		fmt.Fprintln(w, "\nthe target differs from the source (mqbctl verify lists the rows, and --repair fixes them)")
+	for _, table := range tables {
+		if table.Audit != nil && table.Audit.Difference != "" {
+			fmt.Fprintf(cli.SafeWriter{Writer: w}, "\nthe target differs from the source in %s (%s)\n", table.Name, table.Audit.Fix)
+		}
 	}
 }
 

@@ -9,7 +9,9 @@ import (
 
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/wording"
 )
 
 func syncDropCommand(c *cli.App) *cobra.Command {
@@ -27,6 +29,7 @@ no process of the sync is left.`,
 		Args: cli.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
+				writeDropCost(cmd.Context(), inner, sync)
 				drop := dropSync
 				if isTargetOnly {
 					drop = forgetSync
@@ -44,6 +47,17 @@ no process of the sync is left.`,
 	cmd.Flags().BoolVar(&isTargetOnly, "target-only", false, "remove the sync only from TARGET, because SOURCE is gone for good")
 	cmd.Flags().BoolVar(&purges, "purge", false, "also remove mqb's own table from TARGET, and the grants that its role doesn't need")
 	return cmd
+}
+
+// writeDropCost leaves errors to the drop, which reads the same state.
+func writeDropCost(ctx context.Context, c *cli.App, sync *replica.Sync) {
+	switch status, err := sync.Status(ctx); {
+	case err != nil || status.Slot == "":
+	case status.IsFinished:
+		fmt.Fprintln(c.Err, "dropping the finished sync", remedy.FinishedDropCost)
+	default:
+		fmt.Fprintf(c.Err, "dropping the sync of %s %s\n", wording.Count(len(status.Tables), "table"), remedy.DropCost)
+	}
 }
 
 func dropSync(ctx context.Context, c *cli.App, sync *replica.Sync) error {
@@ -71,7 +85,8 @@ func forgetSync(ctx context.Context, c *cli.App, sync *replica.Sync) error {
 
 	fmt.Fprintln(c.Err, "the sync is removed from the target, which keeps its tables")
 	if _, hasSlots := sync.Source.(db.Retainer); hasSlots {
-		fmt.Fprintf(c.Err, "if the source returns, drop its slot %s, for which it keeps its log\n", slot)
+		_, sql := remedy.SlotUnread(slot, "", true)
+		fmt.Fprintf(c.Err, "if the source returns, it keeps its log for the slot %s, which nobody needs now; run this there:\n    %s\n", slot, sql)
 	}
 
 	return nil

@@ -146,13 +146,18 @@ With --all, the sync also gives up its position. Use that after SOURCE has lost 
 		Args: cobra.MinimumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (len(args) > 2) {
+				//advice:none it explains the usage
 				return &api.Error{Message: "recopy needs either tables or --all", Code: api.CodeUsage}
 			}
 
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
-				err := sync.Recopy(cmd.Context(), args[2:])
-				if err == nil {
-					fmt.Fprintln(inner.Err, "the sync will copy them again; mqbctl sync status shows how far it is")
+				cost, err := sync.RecopyCost(cmd.Context(), args[2:])
+				if err != nil {
+					return err
+				}
+
+				if err = sync.Recopy(cmd.Context(), args[2:]); err == nil {
+					fmt.Fprintf(inner.Err, "the sync %s; mqbctl sync status shows how far it is\n", cli.SafeText(cost))
 				}
 
 				return err

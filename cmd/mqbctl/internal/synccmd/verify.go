@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/internal/wording"
@@ -48,7 +49,12 @@ If the sync has --on-inexact round, give it here and to sync finish too.`,
 			options.Values = o.Values
 			// The patterns of the sync may be about tables that the flags leave out.
 			checksPatterns := len(o.Selection.ExcludedColumns) > 0 || len(o.Selection.Tables)+len(o.Selection.ExcludedTables) == 0
+			excluded := o.Selection.ExcludedColumns
 			return withSync(cmd.Context(), c, &o, args, func(inner *cli.App, sync *replica.Sync) error {
+				for _, pattern := range excluded { // the advised repair must not write them
+					sync.Advice.VerifyFlags = append(sync.Advice.VerifyFlags, "--exclude-columns", pattern)
+				}
+
 				if checksPatterns {
 					warnOfColumnPatterns(cmd.Context(), sync)
 				}
@@ -84,6 +90,10 @@ func runVerify(ctx context.Context, c *cli.App, sync *replica.Sync, options veri
 		showLine(cli.SafeText(fmt.Sprintf("comparing %s, table %d of %d", name, done+1, all)))
 	}
 
+	options.OnRepair = func(table verify.TableReport) {
+		fmt.Fprintf(c.Err, "the repair of %s %s\n", cli.SafeText(table.Name.String()), verify.Differences(table).Cost())
+	}
+
 	report, err := verify.Run(ctx, sync, options)
 	if showLine(""); err != nil {
 		return err
@@ -94,7 +104,7 @@ func runVerify(ctx context.Context, c *cli.App, sync *replica.Sync, options veri
 		return err
 	}
 
-	return result.failure(options.Repairs)
+	return result.failure(sync.Advice, options.Repairs)
 }
 
 func (r VerifyResult) write(w io.Writer) {
@@ -169,7 +179,7 @@ func WriteTableReport(w io.Writer, table verify.TableReport) {
 	}
 
 	if table.HasMore {
-		fmt.Fprintf(w, "  too many rows differ to find them all: the limit is %s of memory (copy the table again with mqbctl sync recopy)\n", limit.Size(verify.DifferenceBytes))
+		fmt.Fprintf(w, "  too many rows differ to find them all: the limit is %s of memory\n", limit.Size(verify.DifferenceBytes))
 	}
 
 	if table.Refusal != "" {
@@ -177,17 +187,19 @@ func WriteTableReport(w io.Writer, table verify.TableReport) {
 	}
 }
 
-func (r VerifyResult) failure(hasRepaired bool) error {
+func (r VerifyResult) failure(sync remedy.Sync, hasRepaired bool) error {
 	failure := &api.Error{Message: "some tables or rows could not be compared", Code: api.CodeFailed}
+	var repairable []verify.TableReport
 	for _, table := range r.Tables {
 		if table.Problem == "" && !table.IsClean() {
 			failure.Message = "the target differs from the source"
-			if !hasRepaired {
-				failure.Hint = "mqbctl verify --repair fixes these rows"
+			if !hasRepaired || table.HasMore {
+				repairable = append(repairable, table)
 			}
 		}
 	}
 
+	failure.Hint = verify.Advise(sync, r.Sync != verify.SyncNone, repairable...)
 	if r.Sync == verify.SyncStopped || r.Sync == verify.SyncBehind {
 		failure.Hint = "let the sync catch up, and verify again while it runs"
 	}

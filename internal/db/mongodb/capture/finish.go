@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 var _ db.Finisher = (*source)(nil)
@@ -42,6 +43,7 @@ type comparison struct {
 	source, target *mongo.Database
 	// collModGrant is the statement for the right to change options, if the target's user lacks it.
 	collModGrant string
+	advice       remedy.Sync
 
 	mismatches []db.Mismatch
 	// drops come before the other steps, since an old index may be in the way of a new one with another name.
@@ -65,6 +67,7 @@ func (s *source) compare(ctx context.Context, target db.Session, handover db.Han
 		return nil, err
 	}
 
+	c.advice = s.Options.Advice
 	present, err := mongodb.ListCollections(ctx, c.target, bson.M{})
 	if err != nil {
 		return nil, err

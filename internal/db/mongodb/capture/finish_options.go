@@ -7,6 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // optionDefaults has the options that collMod can change, with the values that mean the same as none.
@@ -50,7 +51,8 @@ func (c *comparison) compareOptions(from, existing *mongodb.Collection) {
 		case mismatch.Source == mismatch.Target:
 			continue
 		case optionDefaults[name] == nil, name == "expireAfterSeconds" && !existing.Has("clusteredIndex"):
-			mismatch.Fix = "-- Create the collection in the target with the options of the source, and run mqbctl sync recopy."
+			restore := remedy.SyncTableDamaged(c.advice, remedy.Tables{Names: []string{c.source.Name() + "." + from.Name}})
+			mismatch.Fix = "-- Rename the target's collection, and create it with the options of the source; " + restore + "."
 		case !from.Has(name):
 			mismatch.Fix = c.inShell(slices.Concat(collMod, wanted))
 		default:

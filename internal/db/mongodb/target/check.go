@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -90,7 +91,8 @@ func (t *target) checkExisting(ctx context.Context, placement db.Placement, keep
 	if !hasSameCollation(&placement.From.Columns[mongodb.IDColumn], &existing.Columns[mongodb.IDColumn]) {
 		problem := db.Problem{What: name.String() + " of the target has another collation, which would tell ids apart differently", Fix: moveAside(database.Collection(name.Table)) + ";"}
 		if !keepsCollation {
-			problem.IsWarning, problem.Fix = true, "-- Unless it has just changed in the source, drop the target's collection and run mqbctl sync recopy."
+			restore := remedy.SyncTableDamaged(t.Options.Advice, remedy.Tables{Names: []string{placement.From.Name.String()}})
+			problem.IsWarning, problem.Fix = true, "-- Unless it has just changed in the source, rename the target's collection; "+restore+"."
 		}
 
 		problems = append(problems, problem)

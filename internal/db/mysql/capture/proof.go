@@ -46,7 +46,7 @@ func (s *source) Prove(ctx context.Context, _ string, delivered db.Delivered) (d
 func (s *server) checkedMark(ctx context.Context, evidence db.Evidence) (binlog.Mark, error) {
 	mark, err := binlog.ParseMark(string(evidence))
 	if err != nil {
-		return mark, report.Gap(fmt.Errorf("%w: %w", err, fault.ErrForeign))
+		return mark, report.Gap(fmt.Errorf("%w: %w: %w", db.ErrUnreadable, err, fault.ErrForeign))
 	}
 
 	return mark, s.CheckMark(ctx, mark)

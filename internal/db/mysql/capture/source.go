@@ -13,7 +13,6 @@ import (
 
 var report = Reporter{
 	Prefix:    "source",
-	GapHint:   "copy all tables again with mqbctl sync recopy SOURCE TARGET --all",
 	RivalHint: "another run of this sync has taken over",
 }
 

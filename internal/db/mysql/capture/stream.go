@@ -147,7 +147,7 @@ func (s *stream) resumeAlterations(ctx context.Context, note string) error {
 
 	var alterations []*alteration
 	if err := json.Unmarshal([]byte(note), &alterations); err != nil {
-		return report.Gap(fmt.Errorf("the position is malformed: %w: %w", err, checkpoint.ErrForeign))
+		return report.Gap(fmt.Errorf("%w: the position is malformed: %w: %w", db.ErrUnreadable, err, checkpoint.ErrForeign))
 	}
 
 	for _, pending := range alterations {

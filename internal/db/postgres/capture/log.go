@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/panics"
@@ -147,7 +148,7 @@ func explainStreamError(err *pgconn.PgError) error {
 		return ErrNoPublication
 	case postgres.CodeInternal:
 		// For example, the server's decoder may never get past a rewrite that was rolled back to a savepoint.
-		return fmt.Errorf("the server can't decode its log: %w (if this repeats, drop the slot with pg_drop_replication_slot, and copy all tables again)", err)
+		return fmt.Errorf("%w: the server can't decode it: %w", db.ErrUnreadable, err)
 	}
 
 	return err

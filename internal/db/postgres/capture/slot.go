@@ -64,6 +64,7 @@ func (s Slot) Create(ctx context.Context, conn *pgx.Conn) (start LSN, err error)
 // Drop ends the slot's reader first. It may be repeated.
 func (s Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
 	return s.whenFree(ctx, conn, func() error {
+		//advice:none mqb runs this itself
 		_, err := conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1", s.Name)
 		return err
 	})

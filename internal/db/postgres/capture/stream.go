@@ -145,7 +145,7 @@ func (s *stream) step() (isReady bool, err error) {
 		s.stamper.noteBegin(uint64(entry.Commit), entry.Transaction)
 	case EntryChange:
 		if err := s.log.CheckText(entry, s.Selection); err != nil {
-			return false, fault.Permanent(fmt.Errorf("source: %w", err), postgres.EncodingRemedy+"; then run mqbctl sync recopy SOURCE TARGET --all")
+			return false, fault.Permanent(fmt.Errorf("source: %w: %w", db.ErrUnreadable, err), "first "+postgres.EncodingRemedy)
 		}
 
 		// The partition may be a synced table of its own before and after, whose rows then miss this change.

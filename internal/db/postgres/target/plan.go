@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -144,7 +143,7 @@ func (s *session) planFor(ctx context.Context, name db.Name, from *db.Table) (*p
 	p := &plan{from: from, quoted: postgres.QuoteName(table.Name), only: postgres.FromClause(table)}
 	for i, column := range from.Columns {
 		if table.Find(column.Name) < 0 {
-			return nil, fault.Permanent(fmt.Errorf("target: table %s has no column %s", name, column.Name), postgres.RecopyHint)
+			return nil, fault.Permanent(&db.MissingError{Table: name, Column: column.Name}, "")
 		}
 
 		p.fields = append(p.fields, *newField(from, i, table))

@@ -31,7 +31,7 @@ type reshaping struct {
 func (s *session) findExisting(ctx context.Context, name db.Name) (*postgres.Relation, error) {
 	found, err := s.findRelation(ctx, name)
 	if err == nil && found == nil {
-		err = fault.Permanent(fmt.Errorf("target: table %s does not exist", name), postgres.RecopyHint)
+		err = fault.Permanent(&db.MissingError{Table: name}, "")
 	}
 
 	return found, err
