@@ -38,7 +38,7 @@ func TestSyncTableDamagedInSQLite(t *testing.T) {
 //tier:soak
 func TestSyncLogLostInMySQL(t *testing.T) {
 	t.Parallel()
-	server, p := harness.StartMySQL(t), &syncPair{lab: newLab(t), flags: "--name shop"}
+	server, p := harness.StartMySQL(t, "--binlog-row-metadata=FULL"), &syncPair{lab: newLab(t), flags: "--name shop"}
 	database, path := server.NewDatabase(t), filepath.Join(p.Dir, "shop.db")
 	p.words["SOURCE"], p.words["TARGET"] = server.URL(database), "sqlite://"+path
 	source := server.Connect(t, database)
