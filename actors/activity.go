@@ -3,6 +3,7 @@ package actors
 import (
 	"time"
 
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -14,6 +15,8 @@ type Activity struct {
 	Read, Written, Commits int64
 	// Writing is how long the output has had a call to answer.
 	Writing time.Duration
+	// Behind is what the partition has waited for while it was behind.
+	Behind bottleneck.Times
 	// Unresumable means that a move would make the partition start its copy again.
 	Unresumable bool
 	// IsDone means that the partition is at the end of its input, which may grow.
@@ -31,6 +34,7 @@ func (n *Node) Activities() []Activity {
 			Route: key.route, Partition: key.partition, Generation: n.routes[key.route].Generation,
 			Written: view.stats.Written.Load(), Commits: view.stats.Commits.Load(), IsDone: view.currentState() == lease.StateDone,
 			Read: view.stats.Read.Load(), Writing: view.stats.TimeWriting(), Unresumable: view.stats.Unresumable.Load(),
+			Behind: view.stats.TimesBehind(),
 		})
 	}
 

@@ -44,6 +44,7 @@ type meteredPartition struct {
 	actors.Activity // at the last measurement
 	average         lease.PartitionLoad
 	hasAverage      bool
+	waits           waitShares
 	idleFor         int // intervals
 }
 
@@ -81,6 +82,12 @@ func (m *loadMeter) add(now time.Time, usage cpu.Usage, activities []actors.Acti
 			partition.addInterval(cost, min(max((activity.Writing-partition.Writing).Seconds()/elapsed, 0), 1))
 		} else {
 			partition = &meteredPartition{}
+		}
+
+		if isKnown && partition.Generation == activity.Generation {
+			partition.waits.addInterval(&partition.Behind, &activity.Behind, elapsed)
+		} else {
+			partition.waits = waitShares{}
 		}
 
 		partition.Activity, partitions[key] = activity, partition
@@ -148,7 +155,7 @@ func (p *meteredPartition) addInterval(cost, writing float64) {
 
 // publish rounds the averages, so that the load of an idle node stays the same.
 func (m *loadMeter) publish(capacity float64) {
-	load, size := lease.Load{Capacity: capacity, Overhead: m.overhead}, 0
+	load, size := lease.Load{Capacity: capacity, Overhead: m.overhead, Waits: summarizeWaits(maps.Values(m.partitions))}, 0
 	for _, partition := range slices.SortedFunc(maps.Values(m.partitions), compareImportance) {
 		rounded := lease.PartitionLoad{CPU: roundTo(partition.average.CPU, 10_000), Writing: roundTo(partition.average.Writing, 10), Unresumable: partition.Unresumable}
 		if rounded == (lease.PartitionLoad{}) {

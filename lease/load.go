@@ -14,12 +14,25 @@ type Load struct {
 	Overhead float64 `json:"overhead,omitempty"`
 	// Routes has the partitions by route and id. Idle ones are left out.
 	Routes map[string]map[string]PartitionLoad `json:"routes,omitempty"`
+	// Waits has the routes of which partitions are behind. Nodes of older releases have none.
+	Waits map[string]RouteWaits `json:"waits,omitempty"`
+}
+
+// RouteWaits says what the partitions of a route have lately waited for, if they are behind.
+type RouteWaits struct {
+	Generation uint64 `json:"generation"`
+	// Partitions counts those that are behind.
+	Partitions int `json:"partitions"`
+	// Shares divides their time among input, steps, output, connection, memory and limiter.
+	Shares map[string]float64 `json:"shares"`
+	// NeedsConnections is input, steps or output, whichever has waited most for a connection, or "".
+	NeedsConnections string `json:"needs_connections,omitempty"`
 }
 
 // PartitionLoad is the recent average of one partition.
 type PartitionLoad struct {
 	CPU float64 `json:"cpu,omitempty"`
-	// Writing is the share of the time in which the output had a call to answer.
+	// Writing is the share of the time in which the output had a call to answer. Only nodes of older releases read it.
 	Writing float64 `json:"writing,omitempty"`
 	// Unresumable means that the partition is in a copy that would start again on another node.
 	Unresumable bool `json:"unresumable,omitempty"`

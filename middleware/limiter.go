@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -98,6 +99,8 @@ func (m *limiter) Process(ctx context.Context, b *message.Batch) error {
 		m.hasLogged = true
 		run.Log.Info("the limiter holds the route back", "messages_per_second", float64(m.bucket.Limit()))
 	}
+
+	defer bottleneck.Begin(ctx, bottleneck.Limiter).End()
 
 	return wait.Sleep(ctx, pause)
 }

@@ -34,6 +34,7 @@ import (
 //	          the access rules of the node apply to it ("nothing": they don't)
 //	template  "true": the type fills in templates; "output": only on an output; "literal": the text
 //	          is in a language of its own, and may quote one. See EndpointType.TagsTemplates.
+//	limits    "connections" or "requests" of an output: a route that waits for them is advised to raise the number
 type field struct {
 	name, alias string
 	index       []int

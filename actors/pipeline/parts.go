@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -508,7 +509,10 @@ func (c *partCommitter) runBackground(ctx context.Context) error {
 
 		if part.intent != nil {
 			try, cancel := c.out.withTimeout(ctx)
-			err := c.out.Stats.notePublish(int(part.tally.rows), func() error { return c.writer.Publish(try, *part.intent) })
+			err := c.out.Stats.notePublish(int(part.tally.rows), func() error {
+				defer bottleneck.BeginWork(ctx).End()
+				return c.writer.Publish(try, *part.intent)
+			})
 			cancel()
 			if err != nil {
 				c.uncommitted.add(part.tally)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/internal/tracing"
@@ -176,12 +177,16 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	defer stop()
 
 	read, ready := make(chan item, 1), make(chan item, 1)
-	g.Go(r.recoverPanic(func() error { return r.readLoop(gctx, read) }))
-	r.startStages(gctx, g, read, ready)
-	g.Go(r.recoverPanic(func() error { return c.runBackground(gctx) }))
+	defer r.timeWaits(read, ready)()
+
+	clock := &r.Stats.waits
+	writing := clock.WithStage(gctx, bottleneck.Output)
+	g.Go(r.recoverPanic(func() error { return r.readLoop(clock.WithStage(gctx, bottleneck.Input), read) }))
+	r.startStages(clock.WithStage(gctx, bottleneck.Steps), g, read, ready)
+	g.Go(r.recoverPanic(func() error { return c.runBackground(writing) }))
 	g.Go(r.recoverPanic(func() error {
 		defer c.finish()
-		return r.writeLoop(gctx, ready)
+		return r.writeLoop(writing, ready)
 	}))
 	settled := make(chan struct{})
 	settleCtx, endSettling := context.WithCancel(context.WithoutCancel(ctx))
@@ -338,6 +343,8 @@ func (r *run) sendItem(ctx context.Context, out chan<- item, it item) error {
 		return err
 	}
 
+	r.Stats.waits.NoteQueues()
+
 	return nil
 }
 
@@ -379,7 +386,9 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 			r.warnEncoded(batch)
 			r.Stats.Read.Add(int64(batch.Read))
 			r.InputCount.addRead(batch)
-			r.Stats.Lag.Store(r.Reader.Lag())
+			lag := r.Reader.Lag()
+			r.Stats.Lag.Store(lag)
+			r.Stats.waits.NoteRead(true, r.hasMoreInput(batch, lag))
 			if ended {
 				ended = false
 				r.ends.inputGrew()
@@ -390,6 +399,7 @@ func (r *run) readLoop(ctx context.Context, out chan<- item) error {
 			}
 		case errors.Is(err, connectors.ErrEndOfInput):
 			r.Stats.Lag.Store(r.Reader.Lag())
+			r.Stats.waits.NoteRead(false, false)
 			if !ended {
 				ended = true
 				if err := r.sendItem(ctx, out, item{endNumber: r.ends.nextEnd()}); err != nil {
@@ -496,6 +506,7 @@ func (r *run) writeLoop(ctx context.Context, in <-chan item) error {
 	for {
 		select {
 		case it, ok := <-in:
+			r.Stats.waits.NoteQueues()
 			isLast := false
 			switch {
 			case !ok || it.err != nil:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/tracing"
@@ -232,6 +233,8 @@ func withFollowers(failed, others []connectors.RowError, batch *message.Batch, e
 
 // writeOnce makes one attempt to write a range.
 func (r *retrier) writeOnce(ctx context.Context, batch *message.Batch, s rowRange) (err error) {
+	defer bottleneck.BeginWork(ctx).End()
+
 	began := r.stats.startWrite()
 	r.claim.Unfenced.Begin()
 	defer func() {

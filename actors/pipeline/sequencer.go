@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 )
 
 // sequencer gives batches to several workers, and passes them on in the order in which they were read.
@@ -52,6 +53,8 @@ func (s *sequencer) sequenceItems(ctx context.Context, in <-chan item, out chan<
 	s.pass = func(portion item) error { return s.run.sendItem(ctx, out, portion) }
 
 	for in != nil || len(s.queue) > 0 {
+		s.run.Stats.waits.NoteQueues()
+
 		var admitted <-chan item
 		if s.workers.admits(len(s.queue)) {
 			admitted = in
@@ -147,6 +150,8 @@ func (s *sequencer) begin(ctx context.Context, it item) {
 }
 
 func (s *sequencer) process(ctx context.Context, chain []connectors.Middleware, queued *queuedItem, pass passOn) {
+	defer bottleneck.BeginWork(ctx).End()
+
 	turn, err := s.run.out.awaitRoom(ctx, chain, queued.item.batch)
 	if queued.admitted != nil {
 		close(queued.admitted)

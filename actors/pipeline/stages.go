@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 )
 
 // startStages starts the loop that runs the middlewares between read and ready. It closes ready at its end.
@@ -41,14 +42,11 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 			return nil
 		}
 
+		r.Stats.waits.NoteQueues()
+
 		var after error
 		if it.batch != nil {
-			var turn heldTurn
-			if turn, after = r.out.awaitRoom(working, chain, it.batch); after == nil {
-				after = r.out.runChain(working, chain, 0, &it, pass, turn)
-			}
-
-			if after != nil && working.Err() != nil {
+			if after = r.runSteps(working, chain, &it, pass); after != nil && working.Err() != nil {
 				r.Stats.returnBatch(it.batch)
 				for it := range in { // the reader also stops, and closes the channel
 					r.Stats.returnBatch(it.batch)
@@ -66,4 +64,18 @@ func (r *run) stageLoop(ctx context.Context, chain []connectors.Middleware, in <
 			return r.sendItem(ctx, out, item{err: after})
 		}
 	}
+}
+
+// runSteps runs the middlewares over a batch, once it has room to grow.
+func (r *run) runSteps(ctx context.Context, chain []connectors.Middleware, it *item, pass passOn) error {
+	if len(chain) > 0 {
+		defer bottleneck.BeginWork(ctx).End()
+	}
+
+	turn, err := r.out.awaitRoom(ctx, chain, it.batch)
+	if err != nil {
+		return err
+	}
+
+	return r.out.runChain(ctx, chain, 0, it, pass, turn)
 }

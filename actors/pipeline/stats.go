@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/lease"
@@ -44,6 +45,7 @@ type Stats struct {
 	hasSeenEncoded      atomic.Bool // see warnEncoded
 	watches             watches
 	shortages           cause.Shortages
+	waits               bottleneck.Clock
 	runClock            runClock
 	throttle            throttle.Gauge
 	// route is set for the counts of a branch, which nobody reads. It notices the late requests of the branch.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -297,6 +298,8 @@ func (c *txCommitter) runBackground(ctx context.Context) error {
 // commit makes one transaction durable. If the sink refuses rows, it applies on_error
 // to them and commits the others.
 func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
+	defer bottleneck.BeginWork(ctx).End()
+
 	for {
 		if err := c.out.Claim.Gate(); err != nil {
 			c.uncommitted.add(open.tally)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/message"
 )
 
 var errWriteHangs = cause.Mark(errors.New("the output has not answered a write for over a minute (check that it runs, and that nothing locks or fills it)"),
@@ -48,6 +50,26 @@ func (s *Stats) Shortage() (why cause.Cause, since time.Time) { return s.shortag
 // TimeWriting returns how long the output has had a call to answer, over all runs.
 func (s *Stats) TimeWriting() time.Duration {
 	return s.watches.output.Busy() + s.watches.publish.Busy()
+}
+
+// TimesBehind returns what the partition has waited for while it was behind, over all runs.
+func (s *Stats) TimesBehind() bottleneck.Times { return s.waits.Times() }
+
+// timeWaits measures what the run waits for, until stop is called. Without steps, both channels lead to the output.
+func (r *run) timeWaits(read, ready chan item) (stop func()) {
+	hasSteps := len(r.Middlewares) > 0 && len(r.Middlewares[0]) > 0
+
+	return r.Stats.waits.Start(func() (forSteps, forOutput bool) {
+		return hasSteps && len(read) > 0, len(ready) > 0 || !hasSteps && len(read) > 0
+	}, r.Prompt)
+}
+
+// hasMoreInput reports whether the input has records after a batch. If it doesn't know, a full batch suggests so.
+// The lag of a database's log proves nothing, since it includes the changes of other tables.
+func (r *run) hasMoreInput(batch *message.Batch, lag int64) bool {
+	spec := r.Claim.Spec
+
+	return lag != 0 && (lag > 0 && !spec.InputCapabilities().HoldsLog || spec.ExitOnEmpty || batch.Read >= max(spec.BatchSize, 2))
 }
 
 func (s *Stats) writeWatch() *cause.Watch { return &cmp.Or(s.route, s).watches.output }

@@ -16,8 +16,6 @@ import (
 
 const (
 	scaleQuestion = "would another node help? "
-	// mostlyWriting is the share of the time in calls of the output from which a partition is as slow as its output.
-	mostlyWriting = 0.7
 	// maxLimitedRoutes is the number of routes whose limit the doctor explains.
 	maxLimitedRoutes = 10
 )
@@ -31,7 +29,8 @@ func shareOf(load lease.Load, cpus float64) *float64 {
 	return new(min(math.Round(cpus/load.Capacity*10_000)/10_000, 1))
 }
 
-// scaleChecks says whether another node would help the cluster, and which routes it wouldn't help.
+// scaleChecks names the bottleneck of each route that is behind. It also says whether another node would help the
+// cluster, and which routes it wouldn't help.
 func (s *Snapshot) scaleChecks() []Check {
 	in, used := s.loadInput(), map[string]float64{}
 	for node, load := range s.loads {
@@ -39,6 +38,16 @@ func (s *Snapshot) scaleChecks() []Check {
 	}
 
 	var limited []Check
+	var helped []string
+	for _, route := range s.RoutesView(s.about).Routes {
+		if found := route.Bottleneck; found != nil {
+			limited = append(limited, Check{VerdictOK, checkScale, route.Name, found.Cause, found.Next})
+			if found.NodeHelps {
+				helped = append(helped, route.Name)
+			}
+		}
+	}
+
 	isExplained := map[string]bool{} // by node
 	for _, partition := range in.Partitions {
 		isNamed := slices.ContainsFunc(limited, func(check Check) bool { return check.Subject == partition.Route })
@@ -53,7 +62,7 @@ func (s *Snapshot) scaleChecks() []Check {
 		}
 	}
 
-	return append(limited, s.answerScale(in, isExplained))
+	return append(limited, s.answerScale(in, isExplained, helped))
 }
 
 // loadInput returns what the scheduler knows about the load, with the costliest partition first.
@@ -73,11 +82,10 @@ func (s *Snapshot) loadInput() plan.Input {
 	return in
 }
 
-// findLimit says what limits a partition, unless that is its input or a node that it shares with others.
+// findLimit says why a partition can't get more CPU time from another node, or returns "".
 func (s *Snapshot) findLimit(partition plan.Partition, node string, used float64) (why, advice string) {
 	load := s.loads[node]
 	isFull := used > 0 && used >= plan.FullLoad*load.Capacity
-	writing := load.Routes[partition.Route][partition.Partition].Writing
 	// Unless others share the CPU, most of a full node's overhead is due to the partition.
 	fillsNode := isFull && partition.Cost >= plan.FullLoad*(used-load.Overhead) && partition.Cost > load.Overhead
 
@@ -96,9 +104,6 @@ func (s *Snapshot) findLimit(partition plan.Partition, node string, used float64
 	case isFull && partition.Cost >= plan.WorkingCost && partition.Pin != "":
 		return "an operator has moved it to " + node + ", which is full",
 			fmt.Sprintf("run mqbctl move %s/%s --release", partition.Route, partition.Partition)
-	case !isFull && writing >= mostlyWriting && partition.Cost < writing/2*min(load.Capacity, 1):
-		return fmt.Sprintf("it waits for its output %s of the time", wording.Percent(writing)),
-			"make the output faster; or write more at once, with a higher batch_size or more partitions"
 	}
 
 	return "", ""
@@ -114,8 +119,9 @@ func (s *Snapshot) countPartitions(route string) (count int) {
 	return count
 }
 
-// answerScale says yes only if a node is full, and the work could use more nodes than there are.
-func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool) Check {
+// answerScale says yes if a node is full, and the work could use more nodes than there are. It also does so if there are
+// helped routes, which wait for what each node has of its own.
+func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool, helped []string) Check {
 	answer := func(verdict Verdict, detail, advice string) Check {
 		return Check{verdict, checkScale, "", scaleQuestion + detail, advice}
 	}
@@ -135,6 +141,8 @@ func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool) Check
 	switch {
 	case highest >= plan.FullLoad && wanted > active:
 		return answer(VerdictWarn, fmt.Sprintf("yes: %s, and the work could use %d nodes", state, wanted), "add "+wording.Count(wanted-active, "node"))
+	case len(helped) > 0:
+		return answer(VerdictOK, "yes, for "+strings.Join(helped, ", ")+", although "+state, "")
 	case len(silent) > 0 || busiest == "":
 		return answer(VerdictOK, "unknown: no load is reported by "+cmp.Or(strings.Join(silent, ", "), "any node"), "")
 	case highest < plan.FullLoad:

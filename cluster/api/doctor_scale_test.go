@@ -47,11 +47,11 @@ func TestDoctorSaysWhetherAnotherNodeWouldHelp(t *testing.T) {
 			"ok orders another node wouldn't help: it has one partition, which uses 0.95 of the 1 CPUs of n2, and can't run on two nodes (divide the input",
 			"ok  would another node help? no: the busiest node, n2, has a load of 97%, but the work could use only 1 node ()",
 		}},
-		"a slow output": {func(s *Snapshot) {
+		"long writes, which may be waits for a connection": {func(s *Snapshot) {
 			addLoad(s, "n1", "orders", lease.PartitionLoad{CPU: 0.01, Writing: 1})
 			addLoad(s, "n1", "orders", lease.PartitionLoad{Writing: 0.9})
 			addLoad(s, "n2", "paced", lease.PartitionLoad{CPU: 0.01, Writing: 0.1})
-		}, []string{"ok orders another node wouldn't help: it waits for its output 100% of the time (make the output faster", "ok  would another node help? no"}},
+		}, []string{"ok  would another node help? no"}},
 		"files on one disk": {func(s *Snapshot) {
 			for range 2 {
 				s.Partitions[addLoad(s, "n1", "orders", half)] = lease.Partition{Node: "n1"}

@@ -28,8 +28,8 @@ func (s *Server) readSnapshot(ctx context.Context) (*Snapshot, map[string]About,
 		return nil, nil, err
 	}
 
-	snap.details = &s.details
-	return snap, s.about.describeRoutes(s.cfg.Catalog, snap.Routes), nil
+	snap.details, snap.about = &s.details, s.about.describeRoutes(s.cfg.Catalog, snap.Routes)
+	return snap, snap.about, nil
 }
 
 func (s *Server) listLeases(r *http.Request) (any, error) {

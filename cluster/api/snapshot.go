@@ -31,7 +31,8 @@ type Snapshot struct {
 
 	setAside map[string]bool // routes that have ever set a record aside
 
-	details    *detailCache // may be nil
+	about      map[string]About // by route; nil unless the Snapshot is from Server.readSnapshot
+	details    *detailCache     // may be nil
 	isRedacted bool
 }
 

@@ -53,11 +53,13 @@ func describeRoute(cat *catalog.Catalog, entry catalog.Entry) About {
 		return About{Enabled: true, Error: err.Error()}
 	}
 
+	registry, _ := cat.Connectors()
 	spec, inferred := explained.Spec, explained.Inference
 	return About{
 		Enabled: spec.Enabled, Input: spec.Input.Type, Output: spec.Output.Type, InputTitle: spec.Input.Title(), OutputTitle: spec.OutputTitle(),
 		Guarantee: string(inferred.Guarantee), LagInBytes: cat.LagInBytes(spec), HoldsLog: cat.HoldsLog(spec),
 		HasDLQ: spec.HasAnyDLQ(), IsSync: cat.IsSync(spec), HasGroups: catalog.HasGroups(spec), Schedule: spec.Schedule,
+		tuning: newTuning(spec, registry),
 	}
 }
 

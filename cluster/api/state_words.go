@@ -5,15 +5,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
 // The console and the tables of mqbctl take their words for states from this file. Most are the values of the API.
 // These replace a value that would mislead people.
 const (
-	shownStale    = "stale"
-	shownFailing  = "failing"
-	shownDegraded = "degraded"
+	shownStale       = "stale"
+	shownFailing     = "failing"
+	shownDegraded    = "degraded"
+	shownUnreachable = "unreachable"
 )
 
 // ShownState returns the word for people. A stale state may no longer be true, and a partition that retries
@@ -38,8 +40,14 @@ func soundsHealthy(state lease.State) bool {
 func (l Lease) ShownState() string { return ShownState(l.State, l.Stale, l.Broken) }
 
 // ShownState returns the word for people. A route is degraded if records flow in spite of its Trouble.
+// One whose partitions can't be listed has nothing to assign, so it is shown by that cause.
 func (r Route) ShownState() string {
+	isUnlisted := r.State == lease.StateUnassigned && r.Partitions == 0 && r.Trouble != nil
 	switch {
+	case isUnlisted && r.Trouble.Kind == string(cause.Unreachable):
+		return shownUnreachable
+	case isUnlisted && r.Trouble.Stopped:
+		return shownFailing
 	case r.Stale, !soundsHealthy(r.State):
 	case r.Trouble != nil && r.Trouble.Stopped:
 		return shownFailing

@@ -133,6 +133,8 @@ type Route struct {
 	Trouble *Trouble `json:"trouble,omitempty"`
 	// Note is a sentence about a healthy route, such as one that its limiter holds back, or "".
 	Note string `json:"note,omitempty"`
+	// Bottleneck is nil unless a healthy route is behind.
+	Bottleneck *Bottleneck `json:"bottleneck,omitempty"`
 	// Health is set only by GET /v1/routes/{route}.
 	Health *Health `json:"health,omitempty"`
 	// Schedule is nil unless the route has one.

@@ -30,6 +30,8 @@ type About struct {
 	Schedule *route.Schedule
 
 	InputTitle, OutputTitle string
+
+	tuning *tuning // nil if the spec can't be read
 }
 
 // Leases lists all partitions that are discovered, assigned or owned, with their reported
@@ -407,7 +409,7 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 	}
 
 	problems, troubles, fields := s.routeErrors(), s.newTroubleFinder(), s.fieldWarnings()
-	throttled, shortages := s.throttledRoutes(), s.shortages()
+	throttled, bottlenecks := s.throttledRoutes(), s.newBottleneckFinder()
 	out := Routes{Routes: make([]Route, 0, len(s.Routes))}
 	for _, name := range slices.Sorted(maps.Keys(s.Routes)) {
 		r, a := s.Routes[name], about[name]
@@ -465,10 +467,9 @@ func (s *Snapshot) RoutesView(about map[string]About) Routes {
 
 		if v.Trouble = troubles.trouble(name, a, byRoute[name]); v.Trouble == nil && throttled[name] == throttle.ByLimiter {
 			v.Note = limiterNote
-		} else if wait := shortages[name]; v.Trouble == nil && v.Note == "" && wait.IsOwnShortage(name) {
-			v.Note = wait.describeOwn()
 		}
 
+		v.Bottleneck = bottlenecks.find(&v, a, byRoute[name])
 		out.Routes = append(out.Routes, v)
 	}
 

@@ -45,7 +45,7 @@ type Config struct {
 
 	Headers           map[string]string `yaml:"headers" template:"true" secret:"true" doc:"Output: templates for headers, such as {X-Tenant: \"${payload:tenant}\"}. A missing value or a line break makes the record bad."`
 	Auth              httplogin.Auth    `yaml:"auth" doc:"Output: OAuth2 or AWS signatures."`
-	BatchConcurrency  int               `yaml:"batch_concurrency" default:"20" min:"1" doc:"Output: how many requests of a batch to send at once, or fewer while the service answers 429 or 503. Messages with the same key keep their order. With 1 all do, except one that retry sends again."`
+	BatchConcurrency  int               `yaml:"batch_concurrency" default:"20" min:"1" limits:"requests" doc:"Output: how many requests of a batch to send at once, or fewer while the service answers 429 or 503. Messages with the same key keep their order. With 1 all do, except one that retry sends again."`
 	PassThroughStatus bool              `yaml:"pass_through_status" default:"false" doc:"Output: accept every status as an answer, including 404 and 500. The status is in the metadata http_status_code."`
 	BadRecordStatuses []int             `yaml:"bad_record_statuses" doc:"Output: statuses that always mean a bad record, such as [404, 500]. It is refused at once, even if no other one passes."`
 	Compression       string            `yaml:"compression" default:"none" enum:"none|gzip|zstd|lz4" doc:"Output: how to compress bodies."`

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
 )
 
@@ -218,7 +219,14 @@ func (l *Ledger) Release(holder string, n int64) {
 
 // await reports whether done was closed before the context ended. Meanwhile, the run can say what it waits for.
 func (l *Ledger) await(ctx context.Context, done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+	}
+
 	defer cause.BeginShortage(ctx, l.explain)()
+	defer bottleneck.Begin(ctx, bottleneck.Memory).End()
 
 	select {
 	case <-done:

@@ -82,7 +82,7 @@ const (
 
 // stuck returns a route that writes next to nothing. Its status shows that after some seconds.
 func stuck(input string, partitions int, output string) []badRoute {
-	isFelt := func(r api.Route) bool { return r.Trouble != nil || r.Note != "" }
+	isFelt := func(r api.Route) bool { return r.Trouble != nil || r.Note != "" || r.Bottleneck != nil }
 	return []badRoute{{fmt.Sprintf("input: %s, output: %s", input, output), partitions, isFelt}}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -36,6 +37,24 @@ type routePage struct {
 }
 
 func (p routePage) IsPaused() bool { return p.State == lease.StatePaused }
+
+// waitShare is one part of the bar that shows what a route waits for.
+type waitShare struct {
+	Kind  string
+	Share float64
+	Tint  int
+}
+
+// Shares returns those of the route's Bottleneck, from its input to its output.
+func (p routePage) Shares() (shares []waitShare) {
+	for tint, kind := range bottleneck.Kinds {
+		if share := p.Bottleneck.Shares[kind.String()]; share > 0 {
+			shares = append(shares, waitShare{kind.String(), share, tint})
+		}
+	}
+
+	return shares
+}
 
 func showRoute(v *visit) error {
 	name := v.r.PathValue("route")

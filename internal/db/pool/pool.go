@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/bottleneck"
 	"github.com/mqbridge/mqb/internal/cause"
 )
 
@@ -201,6 +202,7 @@ func (c *Client) awaitTurn(ctx context.Context) (*Lease, error) {
 
 	if mustWait {
 		defer cause.BeginShortage(ctx, c.explainWait)()
+		defer bottleneck.Begin(ctx, bottleneck.Connection).End()
 	}
 
 	select {

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -47,6 +48,8 @@ type world struct {
 	nodes   map[string]*node
 	ttl     time.Duration
 	budget  *message.Budget // of all nodes; may be nil
+	// measureCPU is that of all nodes. Without it, they report no load.
+	measureCPU func() cluster.CPUUsage
 
 	partitions int
 	records    atomic.Int64 // in each partition
@@ -153,7 +156,7 @@ func (w *world) start(names ...string) {
 		log := slog.New(slog.DiscardHandler)
 		var err error
 		n.Node, err = cluster.NewNode(cluster.Config{Name: name, Cluster: "mqb", Coordinator: n.link, Registry: w.registry(), Log: log,
-			Scope: &connectors.Scope{}, Budget: w.budget, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
+			Scope: &connectors.Scope{}, Budget: w.budget, MeasureCPU: w.measureCPU, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
 			NewRunner: func(config actors.Config) (cluster.Runner, error) {
 				runner, err := actors.New(config)
 				n.actors.Store(runner)
@@ -251,7 +254,7 @@ func (w *world) measure(during func()) (byKind map[string]int, total int) {
 
 func (w *world) registry() *connectors.Registry {
 	newConfig := func() any { return new(struct{}) }
-	return connectors.NewRegistry([]connectors.Type{file.Type(), sqlx.Type(), {
+	return connectors.NewRegistry([]connectors.Type{file.Type(), sqlx.Type(), w.pagesType(), poolType(w.t), {
 		EndpointType: route.EndpointType{Name: "listener", NewConfig: newConfig, Source: func(any) route.SourceCapabilities {
 			return route.SourceCapabilities{Resume: route.ResumeAtPosition, Locality: route.EveryNode}
 		}},
@@ -279,7 +282,7 @@ func (w *world) registry() *connectors.Registry {
 				},
 			}, nil
 		},
-	}}, middleware.Types()).WithStores(filestore.Type())
+	}}, append(middleware.Types(), slowStepType())).WithStores(filestore.Type())
 }
 
 type database struct{ w *world }
@@ -343,6 +346,10 @@ func positionOf(number int64) message.Position {
 }
 
 func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
+	return r.readAtMost(ctx, math.MaxInt32)
+}
+
+func (r *reader) readAtMost(ctx context.Context, count int64) (*message.Batch, error) {
 	for grown := r.w.grown.Changed(); r.next == r.w.records.Load(); grown = r.w.grown.Changed() {
 		if err := wait.For(ctx, grown); err != nil {
 			return nil, err
@@ -355,7 +362,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 	}
 
 	batch.From, batch.Positions = positionOf(r.next), r
-	for end := r.w.records.Load(); r.next < end; r.next++ {
+	for end := min(r.w.records.Load(), r.next+count); r.next < end; r.next++ {
 		batch.Append([]byte("1"), r.next, r.next+1)
 		batch.Read++
 	}

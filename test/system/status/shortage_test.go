@@ -49,7 +49,7 @@ func TestALongWaitForMemoryNamesTheRouteThatHoldsMost(t *testing.T) {
 	})
 }
 
-func TestAWaitForTheRoutesOwnMemoryIsOnlyANote(t *testing.T) {
+func TestALongWaitForTheRoutesOwnMemoryIsNoTrouble(t *testing.T) {
 	inWorld(t, 100, func(w *world) {
 		w.budget = message.NewBudget(4 << 10)
 		w.writeTime.Store(int64(3 * time.Second))
@@ -59,7 +59,7 @@ func TestAWaitForTheRoutesOwnMemoryIsOnlyANote(t *testing.T) {
 		w.produce(1)
 		w.pass(15 * time.Second)
 
-		if r := w.route("n1"); r.Trouble != nil || !strings.Contains(r.Note, "raise --memory") || !w.doctorSays(api.VerdictOK, "must wait for free memory") {
+		if r := w.route("n1"); r.Trouble != nil || w.doctorSays(api.VerdictWarn, "memory") {
 			w.t.Errorf("%+v, %+v", r.Trouble, r)
 		}
 	})

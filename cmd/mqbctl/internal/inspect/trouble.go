@@ -28,6 +28,8 @@ func printTrouble(w io.Writer, r api.Route, now time.Time) {
 	if r.Trouble == nil {
 		if detail != "" {
 			fmt.Fprintf(w, "\n%s: %s%s\n", cli.SafeText(r.Name), cli.SafeText(detail), cli.FailureTimes(since, time.Time{}, now))
+		} else if found := r.Bottleneck; found != nil {
+			fmt.Fprintf(w, "\nnote: %s: %s\n  next:  %s\n", cli.SafeText(r.Name), cli.SafeText(found.Cause), cli.SafeText(found.Next))
 		} else if r.Note != "" {
 			fmt.Fprintf(w, "\nnote: %s: %s\n", cli.SafeText(r.Name), cli.SafeText(r.Note))
 		}

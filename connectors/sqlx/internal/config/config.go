@@ -47,7 +47,7 @@ type Config struct {
 
 	TLS connectors.TLS `yaml:"tls" doc:"TLS settings. They replace sslmode and similar parameters of url."`
 
-	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" doc:"How many connections the partitions of this endpoint share on each node. All routes of a node together open at most the highest value among those that use the server. A server is known by the host and port in url. Checkpoint stores, outboxes and the stores of steps use the same connections."`
+	MaxConnections    int32         `yaml:"max_connections" default:"10" min:"1" max:"1000" limits:"connections" doc:"How many connections the partitions of this endpoint share on each node. All routes of a node together open at most the highest value among those that use the server. A server is known by the host and port in url. Checkpoint stores, outboxes and the stores of steps use the same connections."`
 	MinConnections    int32         `yaml:"min_connections" default:"0" min:"0" max:"1000" doc:"How many connections stay open after idle_timeout_ms."`
 	AcquireTimeout    time.Duration `yaml:"acquire_timeout_ms" default:"30000" min:"1ms" doc:"Timeout of one attempt to connect."`
 	IdleTimeout       time.Duration `yaml:"idle_timeout_ms" default:"600000" min:"1ms" doc:"Close a pooled connection when it has been idle for this time."`
