@@ -46,6 +46,8 @@ func (a *attempt) adviseOn(err error) string {
 		return "restore the input if you can; " + remedy.PositionUnusable(partition)
 	case class == connectors.ClassForeign && !errors.As(err, new(*version.TooNewError)):
 		return "check that the route names the right input; " + remedy.PositionUnusable(partition)
+	case class == connectors.ClassRegressed && !a.hasClaimed:
+		return remedy.RecordDamaged(partition)
 	case class == connectors.ClassRegressed && !a.pipelineStarted.Load():
 		// A running partition only sees that its record has changed. The next claim finds out how.
 		return "restore the store if you can; " + remedy.PositionUnusable(partition)

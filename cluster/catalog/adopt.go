@@ -204,7 +204,7 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, uid, store string) (
 	rec, partition := cl.Record, remedy.Partition{Spec: spec, ID: cl.Partition}
 	switch {
 	case cl.Err != nil:
-		return refuse("its record cannot be read: "+cl.Err.Error(), "restore the store; "+remedy.PositionUnusable(partition))
+		return refuse("its record cannot be read: "+cl.Err.Error(), remedy.RecordDamaged(partition))
 	case rec.MovedTo != "":
 		return refuse("its record was moved to "+rec.MovedTo, "name that store with --store")
 	}
@@ -276,8 +276,12 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, uid, store string) (
 
 // hasLostPosition reports whether the record of a partition is missing, or went back to before its first position.
 func (cl claim) hasLostPosition() bool {
-	return cl.Leg == route.LegOut && cl.mark != nil && cl.Record.Position.IsZero() &&
-		(!cl.exists || cl.Record.Version < cl.mark.Version || cl.Record.Epoch < cl.mark.Epoch)
+	return cl.Leg == route.LegOut && cl.Record.Position.IsZero() && cl.wentBack()
+}
+
+// wentBack reports whether the record is missing, or older than one that was claimed.
+func (cl claim) wentBack() bool {
+	return cl.mark != nil && (!cl.exists || cl.Record.Version < cl.mark.Version || cl.Record.Epoch < cl.mark.Epoch)
 }
 
 // describeLateStart says where a partition starts after markLate.

@@ -179,7 +179,7 @@ func TestAdoptMakesRunsGoOnWhereAPersonDecidedSo(t *testing.T) {
 		says  string
 	}{
 		"another cluster": {func(rec *checkpoint.Record) { rec.ClusterUID = "cluster-0" }, nil, checkpoint.ErrForeign, "moves it to this cluster"},
-		"below the floor": {nil, &lease.Claimed{Store: "coordinator", Epoch: 9, Version: 99}, checkpoint.ErrRegressed, "written again"},
+		"below the floor": {nil, &lease.Claimed{Store: "coordinator", Epoch: 9, Version: 99}, checkpoint.ErrRegressed, "gets them twice"},
 		"another store":   {nil, &lease.Claimed{Store: "postgres://h/db", Epoch: 9, Version: 99}, checkpoint.ErrForeign, "forgets"},
 		"newer generation": {func(rec *checkpoint.Record) { rec.Generation = 7 }, nil, checkpoint.ErrStaleGeneration,
 			"generation that the coordinator knows"},

@@ -1,14 +1,16 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/staleread"
 	"github.com/mqbridge/mqb/message"
@@ -42,7 +44,11 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		return remedy.Unknown.Skips(nameMoved(name, partitions)) + ", since the route starts " + input.Start, nil
 	}
 
-	all, _, err := c.Checkpoints(staleread.Allow(ctx), name)
+	var claims []claim
+	err = c.withStore(ctx, def.Spec, func(store checkpoint.Store) (err error) {
+		claims, err = c.listClaims(staleread.Allow(ctx), store, entry)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}
@@ -53,14 +59,20 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 	}
 	defer source.Close()
 
-	ctx, cancel := context.WithTimeout(withRecords(withDryRun(ctx, true), entry, all), countTimeout)
+	records := lists.Map(claims, func(cl claim) Checkpoint { return cl.Checkpoint })
+	ctx, cancel := context.WithTimeout(withRecords(ctx, entry, records), countTimeout)
 	defer cancel()
 
 	var cost moveCost
-	for _, cp := range all {
-		if cp.Leg == route.LegOut && cp.Store == "" && (len(partitions) == 0 || slices.Contains(partitions, cp.Partition)) {
-			c.addMove(ctx, &cost, def.Spec, source, cp, value)
-		}
+	claims = slices.DeleteFunc(claims, func(cl claim) bool {
+		return cl.Leg != route.LegOut || len(partitions) > 0 && !slices.Contains(partitions, cl.Partition)
+	})
+	if len(claims) < len(partitions) {
+		return "", fmt.Errorf("route %s: partition %s: checkpoint %w", name, strings.Join(partitions, ", "), ErrNotFound)
+	}
+
+	for _, cl := range claims {
+		c.addMove(ctx, &cost, def.Spec, source, cl, value)
 	}
 
 	if len(cost.replaced) == 1 {
@@ -71,42 +83,45 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 }
 
 // addMove adds the cost of moving one partition.
-func (c *Catalog) addMove(ctx context.Context, cost *moveCost, spec *route.Spec, source connectors.Source, cp Checkpoint, value string) {
-	partition, err := c.localPartition(ctx, spec.Name, cp.Partition)
-	if err == nil && value == "" && cp.Record.Source != "" {
-		if _, err := source.Identify(ctx, partition, cp.Record.Source); connectors.Classify(err) == connectors.ClassGap {
-			cost.replaced = append(cost.replaced, cp.Partition)
+func (c *Catalog) addMove(ctx context.Context, cost *moveCost, spec *route.Spec, source connectors.Source, cl claim, value string) {
+	partition, err := c.localPartition(ctx, spec.Name, cl.Partition)
+	if err == nil && value == "" && cl.Record.Source != "" {
+		if _, err := source.Identify(ctx, partition, cl.Record.Source); connectors.Classify(err) == connectors.ClassGap {
+			cost.replaced = append(cost.replaced, cl.Partition)
 			return
 		}
 	}
 
-	isBack := value == "" || value == "earliest"
-	if isBack {
-		value = "earliest"
-	}
-
-	var to message.Position
-	if err = errors.Join(err, cp.Err); err == nil {
+	value = cmp.Or(value, "earliest")
+	from, to, isKnown := cl.Record.Position, message.Position{}, err == nil && cl.Err == nil && !cl.wentBack()
+	if isKnown && !from.IsZero() {
 		to, err = c.seek(ctx, spec, source, partition, value)
+		isKnown = err == nil
 	}
 
-	from := cp.Record.Position
 	switch {
-	case from.IsZero() && cp.Err == nil: // nothing was read, and the input may or may not start at its oldest record
-		if value != "earliest" || spec.InputCapabilities().StartsAtGroup && cp.Record.Source != "" {
+	case !isKnown:
+		cost.repeated = remedy.Unknown
+		if value != "earliest" {
 			cost.skipped = remedy.Unknown
 		}
-	case err != nil && isBack:
-		cost.repeated = remedy.Unknown
-	case err != nil:
-		cost.skipped, cost.repeated = remedy.Unknown, remedy.Unknown
+	case from.IsZero(): // nothing was written, but the offset of a group may be before the oldest record
+		if value != "earliest" || spec.InputCapabilities().StartsAtGroup && cl.Record.Source != "" {
+			cost.skipped = remedy.Unknown
+		}
 	case to.Compare(from) > 0:
 		cost.skipped = cost.skipped.Plus(countBetween(from, to))
 	case to.Compare(from) < 0:
+		// An input that has lost its end can't repeat that.
+		if end, err := c.seek(ctx, spec, source, partition, "latest"); err == nil && end.Compare(from) < 0 {
+			from = end
+		}
+
 		cost.repeated = cost.repeated.Plus(countBetween(to, from))
 	}
 }
 
+// countBetween returns the most records that can be between two positions.
 func countBetween(earlier, later message.Position) remedy.Count {
 	first, hasFirst := earlier.Number()
 	last, hasLast := later.Number()

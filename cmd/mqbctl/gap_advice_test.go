@@ -88,7 +88,7 @@ func TestAdviceAtTheGapOfADropFolderWorksWithParts(t *testing.T) {
 	p.wantValues("1 1 2")
 }
 
-func TestRefusedResetOfAPartitionSaysHowToSkipForward(t *testing.T) {
+func TestRefusedResetOfAPartitionSaysHowToLoseNothing(t *testing.T) {
 	t.Parallel()
 	p := partsRoute{t, t.TempDir(), "on_replace: fail"}
 	p.send("a", "1\n")
@@ -96,14 +96,13 @@ func TestRefusedResetOfAPartitionSaysHowToSkipForward(t *testing.T) {
 	p.run("old", "")
 
 	p.send("a", "3\n4\n")
-	if r := p.checkpoint("reset", "r", "--partition", "local/a"); !strings.Contains(r.err, "mqbctl checkpoint set r local/a NUMBER") ||
-		!strings.Contains(r.err, "hint: to lose nothing, give the output a new path") || !strings.Contains(r.err, "skips the first NUMBER records of the new file") {
+	if r := p.checkpoint("reset", "r", "--partition", "local/a"); !strings.Contains(r.err, "give the output a new path") ||
+		!strings.Contains(r.err, "any other partition again") || strings.Contains(r.err, "checkpoint set") {
 		t.Errorf("%+v", r)
 	}
 
-	p.checkpoint("set", "r", "local/a", "1")
-	p.run("old", "")
-	p.wantValues("1 2 4")
+	p.run("new", "", "--position", "earliest")
+	p.wantValues("1 2 2 3 4")
 }
 
 func TestSetSkipsOnlyTheRecordThatAnErrorNames(t *testing.T) {

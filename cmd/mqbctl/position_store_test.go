@@ -16,15 +16,14 @@ func TestRunNamesTheCommandThatMovesAnUnchangedRoute(t *testing.T) {
 	runFile(t, file, dir)
 
 	_, r := runFile(t, file, dir, "--position", "earliest")
-	_, command, ok := strings.Cut(r.err, "keeps its position (move it with mqbctl ")
-	command, _, _ = strings.Cut(command, ")\n")
-	if !ok || r.code != 0 {
+	if !strings.Contains(r.err, "keeps its position (to get all its records from the start, give the output a new path") || r.code != 0 {
 		t.Fatalf("the position was ignored silently: %+v", r)
 	}
 
 	// The warning comes before the question, and its advice works.
+	command := "checkpoint reset r --data-dir " + filepath.Join(dir, "state")
 	r = mqbctl(t, "n\n", strings.Fields(command)...)
-	wantFailure(t, r, 5, "warning: after this move, route r stops", "existing_parts: skip to append to them)\nRead route r again")
+	wantFailure(t, r, 5, "warning: after this move, route r stops", "existing_parts: skip to append to them)\nThis reads up to 1 record of route r again")
 
 	file = writeFile(t, "r.yaml", text+", existing_parts: skip}}")
 	runFile(t, file, dir)

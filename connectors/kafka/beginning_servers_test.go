@@ -24,7 +24,7 @@ import (
 
 func TestACopyThatLacksItsBeginningSaysSo(t *testing.T) {
 	t.Parallel()
-	const rehearsed, damaged = "such as a rehearsal (mqbctl checkpoint reset", "deleted or emptied, or the output has changed"
+	const rehearsed, damaged = "such as a rehearsal (if no group or producer has moved to it, replace the copy", "deleted or emptied, or the output has changed"
 	startAfresh := func(m *steppedCopy) { m.to, m.position = m.to+".real", message.Position{} }
 	recreate := func(m *steppedCopy) {
 		m.broker.DeleteTopic(m, m.to)

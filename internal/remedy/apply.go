@@ -12,7 +12,7 @@ func RouteChanged(p Partition, mayKeep, hasSameOutput bool) string {
 		advice += "give the output a new path and "
 	}
 
-	return advice + "run " + mqbctl("apply", "FILE", "--position", "earliest") + ", which reads the whole input from its start, also records that the output has already"
+	return advice + "run " + mqbctl("apply", "FILE", "--position", "earliest") + ", which reads the whole input from its start, so the output gets twice what it has already"
 }
 
 // OutboxWaits is for the deletion of a route whose outbox has messages.

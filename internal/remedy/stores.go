@@ -17,6 +17,11 @@ func StoreEmptied(p Partition) string {
 	return "restore the store that had the position; otherwise " + p.restart(Unknown.Repeats(p.name()))
 }
 
+// RecordDamaged is for a record that can't be read. No command replaces one, since it would have to know its version.
+func RecordDamaged(p Partition) string {
+	return "restore the store; otherwise delete from it only what this error names as damaged, and " + p.restart(Unknown.Repeats(p.name()))
+}
+
 // OutputRestored is for one of several outputs whose store went back. position is where that output is now, or "".
 func OutputRestored(p Partition, position string) string {
 	advice := "restore the newer store of this output; or "

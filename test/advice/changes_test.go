@@ -90,12 +90,31 @@ func TestOnePartitionCannotMoveToATime(t *testing.T) {
 	advised.check(t, compare(numbers(1, 15), out.ids()), tally{twice: 5})
 }
 
+func TestPositionOfAnotherInput(t *testing.T) {
+	t.Parallel()
+	l := newCluster(t)
+	out := l.newTable()
+	input := func(folder string) string {
+		return fmt.Sprintf("input: {object_store: {url: %q, format: raw}}", "file://"+filepath.Join(l.Dir, folder)+"/")
+	}
+	fleettest.Write(t, l.Dir, "in/a.jsonl", idLines(numbers(1, 10)))
+	fleettest.Write(t, l.Dir, "moved/a.jsonl", idLines(numbers(1, 15)))
+	l.apply(input("in"), out.output())
+	out.await(10)
+	l.writeRoute(input("moved"), out.output())
+	l.must("mqbctl apply routes.yaml --position keep")
+
+	advised := take(t, remedy.PositionUnusable, l.awaitAdvice("mqbctl checkpoint"))
+	l.follow(advised)
+	advised.check(t, compare(numbers(1, 15), out.await(15)), tally{twice: 10})
+}
+
 func TestDeletedRouteHasMessagesInItsOutbox(t *testing.T) {
 	t.Parallel()
 	l, in := newCluster(t), newTopic(t)
 	database := harness.Postgres(t).NewDatabase(t)
 	l.apply(in.input(), fmt.Sprintf(`output: {http: {url: "http://127.0.0.1:%d"}}`, harness.FreePort(t)),
-		"delivery_mode: shared_outbox", fmt.Sprintf("outbox: {url: %q}", database))
+		"delivery_mode: shared_outbox", fmt.Sprintf("outbox: {url: %q, table: mqb_outbox}", database))
 	in.send(0, 7)
 
 	waiting := func() int {

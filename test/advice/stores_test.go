@@ -5,6 +5,7 @@ package advice
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -89,7 +90,8 @@ func TestStoredPositionDamaged(t *testing.T) {
 	r := startStoreRoute(t)
 	r.must(fmt.Sprintf("find store -type f -path '*%s-0*' -exec truncate -s 20 {} + && mqbctl resume r", r.in.name))
 
-	advised := take(t, remedy.PositionUnusable, r.awaitAdvice("mqbctl checkpoint"))
+	advised := take(t, remedy.RecordDamaged, r.awaitAdvice("mqbctl checkpoint"))
+	r.must("rm -r store/" + regexp.MustCompile(`load (\S+):`).FindStringSubmatch(r.awaitEachAdvice(1)[0])[1])
 	r.follow(advised)
 	advised.check(t, r.in.costIn(r.out), tally{twice: 100})
 }
@@ -114,21 +116,22 @@ func TestPositionOfAnotherCluster(t *testing.T) {
 	advised.check(t, r.in.costIn(r.out), tally{})
 }
 
-// The node starts in another directory, to which its relative store was copied.
+// The node starts in another directory, to which its output with a relative path was copied.
 func TestPositionInAnotherStore(t *testing.T) {
 	t.Parallel()
 	l, in := newLab(t), newTopic(t)
 	home := l.Dir
 	l.Launcher = func(string) []string { return []string{"env", "-C", home} }
 	fleettest.Start(t, l.Fleet, "n1")
-	out := newWebhook(t)
-	in.start(l, out, out.output(), "checkpoint_store: sqlite:store.db?mode=rwc")
+	out := l.newTable()
+	in.start(l, out, strings.Replace(out.output(), out.path, "out.db", 1))
 	l.pauseFully()
 
 	l.Terminate("n1")
 	<-l.Exited("n1")
-	l.must("mkdir moved && cp store.db* moved")
+	l.must("mkdir moved && cp out.db* moved")
 	home = filepath.Join(l.Dir, "moved")
+	out.path = filepath.Join(home, "out.db")
 	fleettest.Start(t, l.Fleet, "n1")
 	l.must("mqbctl resume r")
 

@@ -200,8 +200,9 @@ func TestRabbitMQMessagesExpired(t *testing.T) {
 			// Retention runs in the background, and must have ended before the route counts.
 			s.send(20)
 			harness.Eventually(t, patience, func() error {
-				if first := s.must(fmt.Sprintf("mqbctl copy '%s?queue=%s&stream=true' - --no-resume --drain | wc -l", s.url, s.name)); strings.TrimSpace(first) > "6" || len(strings.TrimSpace(first)) > 1 {
-					return fmt.Errorf("the stream still has %s messages", first)
+				kept := s.must(fmt.Sprintf("mqbctl copy '%s?queue=%s&stream=true' - --no-resume --drain", s.url, s.name))
+				if count := strings.Count(kept, `{"id"`); count > 5 {
+					return fmt.Errorf("the stream still has %d messages", count)
 				}
 
 				return nil

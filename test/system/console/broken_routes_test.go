@@ -234,7 +234,7 @@ func (s orderServers) sendBadRecord(t *testing.T, node *testNode, name string) b
 func (s orderServers) deleteTopic(t *testing.T, node *testNode, name string) brokenRoute {
 	r := s.startRoute(t, node, name)
 	return brokenRoute{
-		cause: `^The topic ` + r.topic + ` of the input does not exist\.$`, next: "^Create the topic again, then run `mqbctl checkpoint reset " + name + "`", check: "Input",
+		cause: `^The topic ` + r.topic + ` of the input does not exist\.$`, next: "^Create the topic again; ", check: "Input",
 		breakIt: func() { s.kafka.DeleteTopic(t, r.topic) },
 		repair: func() {
 			s.kafka.CreateTopic(t, r.topic, 1)

@@ -80,7 +80,7 @@ func TestHandOffsBesideADeposedKafkaLeaderLoseAndDoubleNothing(t *testing.T) {
 	storm.send()
 	for _, name := range stormNodes {
 		for line := range strings.Lines(nodes.Log(name)) {
-			if strings.Contains(line, "reset the checkpoint") || strings.Contains(line, "find-hanging") {
+			if strings.Contains(line, "checkpoint reset") || strings.Contains(line, "find-hanging") {
 				t.Fatalf("%s advises to repair what is intact: %s", name, line)
 			}
 		}

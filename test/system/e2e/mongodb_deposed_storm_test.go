@@ -80,7 +80,7 @@ func TestHandOffsBesideADeposedMongoDBPrimaryLoseAndDoubleNothing(t *testing.T) 
 
 	for _, name := range stormNodes {
 		for line := range strings.Lines(nodes.Log(name)) {
-			if strings.Contains(line, "reset the checkpoint") || strings.Contains(line, "record went back") {
+			if strings.Contains(line, "checkpoint reset") || strings.Contains(line, "record went back") {
 				t.Fatalf("%s advises to repair what is intact: %s", name, line)
 			}
 		}
