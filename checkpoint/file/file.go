@@ -116,7 +116,7 @@ func (s *Store) Load(ctx context.Context, key string) (checkpoint.Record, error)
 
 	rec, err := readNewest(dir)
 	if err != nil && !errors.Is(err, checkpoint.ErrNotFound) {
-		err = fmt.Errorf("load %s: %w", key, err)
+		err = fmt.Errorf("load the directory %s: %w", dir, err)
 	}
 
 	return rec, err

@@ -91,7 +91,7 @@ func TestStoredPositionDamaged(t *testing.T) {
 	r.must(fmt.Sprintf("find store -type f -path '*%s-0*' -exec truncate -s 20 {} + && mqbctl resume r", r.in.name))
 
 	advised := take(t, remedy.RecordDamaged, r.awaitAdvice("mqbctl checkpoint"))
-	r.must("rm -r store/" + regexp.MustCompile(`load (\S+):`).FindStringSubmatch(r.awaitEachAdvice(1)[0])[1])
+	r.must("rm -r " + regexp.MustCompile(`the directory (\S+):`).FindStringSubmatch(r.awaitEachAdvice(1)[0])[1])
 	r.follow(advised)
 	advised.check(t, r.in.costIn(r.out), tally{twice: 100})
 }
