@@ -23,6 +23,7 @@ import (
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/outage"
 	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/rewind"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -493,7 +494,10 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 // openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
 func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
-	removal.SetDisplaced(&l.claim.Removals, displaced.Load(l.claim.Leg, l.claim.Record.Displaced))
+	rows := displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
+	rows.Advice = remedy.SwapInterrupted(l.claim.Spec)
+	removal.SetDisplaced(&l.claim.Removals, rows)
+
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
 		return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -47,7 +48,7 @@ func slotChecks(v Leases, about map[string]About) (checks []Check) {
 
 		check := Check{VerdictOK, checkSlot, l.Route, fmt.Sprintf("the source keeps %d MiB of log for it", l.Lag>>20), ""}
 		if l.Lag >= slotBound {
-			check.Verdict, check.Advice = VerdictWarn, "let the route catch up, or delete it and drop its slot; otherwise the source's disk fills up"
+			check.Verdict, check.Advice = VerdictWarn, remedy.SlotGrows(l.Route)
 		}
 
 		checks = append(checks, check)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -293,16 +294,14 @@ func (s *readerState) checkTruncate(table string, isPartition bool) error {
 	}
 
 	if isPartition {
-		return fmt.Errorf("%s was truncated, but it is one partition of a table, and the output can't tell which rows came from it "+
-			"(delete these rows yourself, and set on_truncate: ignore)", table)
+		return fmt.Errorf("%s was truncated, but it is one partition of a table, and the output can't tell which rows came from it (%s)", table, remedy.SourceTruncated(false))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.sources {
 		if other != table {
-			return fmt.Errorf("%s was truncated, but the output also has rows of %s "+
-				"(give each table its own output, or delete these rows yourself and set on_truncate: ignore)", table, other)
+			return fmt.Errorf("%s was truncated, but the output also has rows of %s (give each table its own output, or %s)", table, other, remedy.SourceTruncated(false))
 		}
 	}
 

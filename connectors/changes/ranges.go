@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )
@@ -27,8 +28,6 @@ const (
 
 	// shareAttribute is the attribute of a partition that holds its Share as JSON.
 	shareAttribute = "share"
-
-	newRangesHint = "undo the change, or delete the route and apply it again to read all rows in new ranges; an output without a key then gets rows twice"
 )
 
 // CheckPartitions refuses the key partitions for a source that reads changes.
@@ -61,8 +60,9 @@ type Split struct {
 	Count int // of the partitions
 	// IDPrefix and PartSource name the partitions.
 	IDPrefix, PartSource string
-	// Route and Input are the names for errors.
-	Route, Input string
+	// Spec and Input are for errors.
+	Spec  *route.Spec
+	Input string
 }
 
 // SplitTable is a table that can be split.
@@ -153,7 +153,7 @@ func (s Split) Identify(partition connectors.Partition, recorded string) (suffix
 	return "", &connectors.Error{
 		Class: connectors.ClassForeign,
 		Err:   s.describe(fmt.Errorf("the stored position of partition %s is for another range: %w", partition.ID, checkpoint.ErrForeign)),
-		Hint:  "to read all rows again, run mqbctl checkpoint reset " + s.Route,
+		Hint:  remedy.PositionUnusable(remedy.Partition{Spec: s.Spec}),
 	}
 }
 
@@ -162,7 +162,7 @@ func (s Split) Identify(partition connectors.Partition, recorded string) (suffix
 func (s Split) CheckTables(share Share, state *Backfill, present []string) error {
 	for _, name := range slices.Sorted(maps.Keys(share.Ranges)) {
 		if name >= state.Table && !slices.Contains(present, name) {
-			return connectors.Permanent(s.describe(fmt.Errorf("copy %s: the table was renamed or removed after it was split into ranges", name)), newRangesHint)
+			return connectors.Permanent(s.describe(fmt.Errorf("copy %s: the table was renamed or removed after it was split into ranges", name)), remedy.RangesOutdated(s.Spec))
 		}
 	}
 
@@ -175,14 +175,14 @@ func (s Split) Bounds(share Share, table Table, order string) (Bounds, error) {
 	keys, isSplit := share.Ranges[table.Name]
 	if isSplit && keys.Order != hashOrder(order) {
 		return Bounds{}, connectors.Permanent(s.describe(fmt.Errorf(
-			"copy %s: its key, or the type or collation of a key column, was changed after it was split into ranges", table.Name)), newRangesHint)
+			"copy %s: its key, or the type or collation of a key column, was changed after it was split into ranges", table.Name)), remedy.RangesOutdated(s.Spec))
 	}
 
 	return Bounds{After: table.rowKey(keys.After), Until: table.rowKey(keys.Until)}, nil
 }
 
 func (s Split) describe(err error) error {
-	return fmt.Errorf("route %s: %s: %w", s.Route, s.Input, err)
+	return fmt.Errorf("route %s: %s: %w", s.Spec.Name, s.Input, err)
 }
 
 // Share is the part of a snapshot that one partition reads. The zero value is all of it.

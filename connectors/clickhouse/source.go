@@ -15,7 +15,9 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -31,6 +33,8 @@ func (s *source) Partitions(context.Context) ([]connectors.Partition, error) {
 // Connect implements connectors.Connector.
 func (s *source) Connect(ctx context.Context) error { return s.Check(ctx) }
 
+var errDropped = fmt.Errorf("%w: the table was dropped since the last run", connectors.ErrGap)
+
 // Identify implements connectors.Source. A table that was dropped and created again has another
 // id.
 func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded string) (string, error) {
@@ -41,7 +45,7 @@ func (s *source) Identify(ctx context.Context, _ connectors.Partition, recorded 
 
 	identity := "clickhouse:" + found
 	if recorded != "" && recorded != identity {
-		return "", s.wrapError("read table "+s.config.Table, fmt.Errorf("%w: the table was dropped since the last run", connectors.ErrGap))
+		return "", s.wrapError("read table "+s.config.Table, fault.WithHint(errDropped, remedy.TableReplaced(s.spec, "table")))
 	}
 
 	return identity, nil

@@ -10,13 +10,13 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
 var (
-	errTruncate = errors.New("the source table was truncated " +
-		"(set on_truncate: delete to mark all rows as deleted, or delete them yourself and set on_truncate: ignore)")
+	errTruncate            = errors.New("the source table was truncated (" + remedy.SourceTruncated(true) + ")")
 	errUnversionedTruncate = errors.New("the source table was truncated, but the output can't mark the older rows as deleted " +
 		"(use ENGINE = ReplacingMergeTree(version, is_deleted), with a version that gets " + route.VersionKey + ")")
 )
@@ -49,7 +49,7 @@ func (c *Config) truncateHint() string {
 		return ""
 	}
 
-	return "set on_truncate: delete for a ReplacingMergeTree(version, is_deleted)"
+	return "for a ReplacingMergeTree(version, is_deleted), set " + remedy.DeleteOnTruncate
 }
 
 // markOlderRows marks the rows before a version as deleted. Unlike TRUNCATE, this spares newer rows if it is

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -37,7 +38,7 @@ func (c *Config) truncateHint() string {
 		return "use DELETE instead, and set on_truncate: fail"
 	}
 
-	return "set on_truncate: delete"
+	return "set " + remedy.DeleteOnTruncate
 }
 
 // ChangeTarget implements route.ChangeApplier.

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -96,7 +97,7 @@ func (e *encoder) changeOf(batch *message.Batch, m int) (change, error) {
 		return 0, errors.New("a truncated table changes no documents: delete them yourself")
 	}
 
-	return 0, errors.New("the source table was truncated (set on_truncate: delete to delete all documents, or delete them yourself and set on_truncate: ignore)")
+	return 0, errors.New("the source table was truncated (" + remedy.SourceTruncated(len(e.config.target.fields()) == 0) + ")")
 }
 
 // readEdit returns nil unless message m is a row of a table.

@@ -7,6 +7,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/httplogin"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -67,7 +68,7 @@ func validate(r resolver) (errs []error) {
 
 	refuse(bulk.onTruncate != "" && bulk.Operation == "", "on_truncate", "needs operation", `such as operation: "${metadata:postgres.operation}"`)
 	refuse(bulk.onTruncate == "delete" && len(bulk.target.fields()) > 0, "on_truncate",
-		"can't delete, because a truncate has no fields for the template in "+bulk.target.setting, "use a switch with fixed names, or on_truncate: ignore")
+		"can't delete, because a truncate has no fields for the template in "+bulk.target.setting, "use a switch with fixed names, or "+remedy.IgnoreTruncates)
 
 	if len(errs) > 0 {
 		return errs // the paths that have the names would be wrong too

@@ -18,6 +18,7 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // applier applies the rows of one write or one transaction to a collection, in their order.
@@ -193,7 +194,7 @@ func (a *applier) lacksOld(row int) error {
 func (a *applier) deleteAll(ctx context.Context, row int) error {
 	_, err := a.runOrdered(ctx, verbDelete, []int{row}, func(dst []byte, _ int) []byte { return appendDelete(dst, a.guarded(allDocuments, row)) })
 	if err != nil && a.inTransaction && (errors.Is(err, context.DeadlineExceeded) || dial.HasCode(err, codeTransactionExpired, codeTransactionTooLarge)) {
-		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: "the truncate is too large for a transaction; empty the collection yourself"}
+		return &connectors.Error{Class: connectors.ClassRetryable, Err: err, Hint: remedy.TruncateTooLarge()}
 	}
 
 	return err

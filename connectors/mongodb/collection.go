@@ -12,6 +12,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // collection is what the server says about the collection of an input.
@@ -115,7 +117,9 @@ func checkVersion(ctx context.Context, coll *mongo.Collection, since int, settin
 	return nil
 }
 
-var errReplaced = fmt.Errorf("%w: the collection was dropped, renamed or replaced (reset the route to read the new one)", connectors.ErrGap)
+func (s *source) replacedError() error {
+	return fault.WithHint(fmt.Errorf("%w: the collection was dropped, renamed or replaced", connectors.ErrGap), remedy.TableReplaced(s.spec, "collection"))
+}
 
 // findCollection returns an error if the collection is missing, if it can't be split as configured, or if it
 // isn't the one with the identity recorded, which may be "".
@@ -139,7 +143,7 @@ func (s *source) findCollection(ctx context.Context, coll *mongo.Collection, rec
 
 	switch {
 	case recorded != "" && recorded != found.identity && !isQueue:
-		return found, s.wrapError("read "+coll.Name(), errReplaced)
+		return found, s.wrapError("read "+coll.Name(), s.replacedError())
 	case len(list) == 0:
 		return found, s.wrapError("read "+coll.Name(), s.missingCollection())
 	case s.config.isSplit():

@@ -140,7 +140,7 @@ func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*enc
 	}
 
 	if c.Format == formatRaw && !c.hasIDTemplate() {
-		e.ids = newCollectionIDs(c, coll, claim.Log)
+		e.ids = newCollectionIDs(c, coll, claim)
 	}
 
 	var err error

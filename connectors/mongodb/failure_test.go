@@ -70,7 +70,7 @@ func TestAnOplogThatNoLongerHasThePositionIsAGap(t *testing.T) {
 	})
 
 	_, err := openReader(t, source, end).Read(t.Context())
-	if !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "reset the route") {
+	if !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "mqbctl checkpoint reset") {
 		t.Errorf("%v", err)
 	}
 }

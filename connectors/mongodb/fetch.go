@@ -15,7 +15,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/db/relay"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 )
 
@@ -282,7 +284,7 @@ func (f *fetcher) follow(ctx context.Context) error {
 
 	changes, err := f.coll.Watch(ctx, stages, o)
 	if err != nil {
-		return lostChanges(err)
+		return f.lostChanges(err)
 	}
 
 	defer dial.CleanUp(changes.Close)
@@ -303,7 +305,7 @@ func (f *fetcher) sendChanges(ctx context.Context, changes *mongo.ChangeStream) 
 
 		if !hasChange {
 			if err := changes.Err(); err != nil {
-				return lostChanges(err)
+				return f.lostChanges(err)
 			}
 
 			if ctx.Err() != nil {
@@ -352,9 +354,10 @@ func (f *fetcher) addChange(ctx context.Context, c *chunk, change bson.Raw) erro
 	return nil
 }
 
-func lostChanges(err error) error {
+func (f *fetcher) lostChanges(err error) error {
 	if dial.HasCode(err, dial.CodeHistoryLost, dial.CodeStreamFatal) {
-		return fmt.Errorf("%w: the oplog no longer has the changes after the position: %v (enlarge the oplog; then reset the route to read the whole collection again)", connectors.ErrGap, err)
+		return fault.WithHint(fmt.Errorf("%w: the oplog no longer has the changes after the position: %v", connectors.ErrGap, err),
+			"enlarge the oplog. Then, "+remedy.ChangesLost(f.source.spec))
 	}
 
 	return err

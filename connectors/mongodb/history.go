@@ -3,19 +3,20 @@ package mongodb
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // checkMark makes sure that the server still has all that was fetched.
 func (f *fetcher) checkMark(ctx context.Context) error {
 	err := dial.CheckMark(ctx, f.coll, f.at.Mark)
 	if errors.Is(err, connectors.ErrGap) {
-		return fmt.Errorf("%w (empty the output, and reset the route to read the whole collection again)", err)
+		return fault.WithHint(err, remedy.ChangesLost(f.source.spec))
 	}
 
 	return err

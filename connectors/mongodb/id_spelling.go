@@ -13,9 +13,12 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
+	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/route"
 )
 
 // A value of a SQL column has two spellings, one for each value_types. For example, a uuid is binary data or
@@ -42,6 +45,7 @@ type collectionIDs struct {
 	field, stored string
 
 	coll   *mongo.Collection
+	spec   *route.Spec
 	log    *slog.Logger
 	rules  sync.Map // idRule by message.Type
 	warned sync.Once
@@ -54,8 +58,8 @@ type collectionIDs struct {
 
 // newCollectionIDs takes a key of one field for the id. The index of a longer key can't be searched by the
 // type of each field.
-func newCollectionIDs(c *Config, coll *mongo.Collection, log *slog.Logger) *collectionIDs {
-	ids := &collectionIDs{field: cmp.Or(c.IDField, "_id"), stored: "_id", coll: coll, log: log}
+func newCollectionIDs(c *Config, coll *mongo.Collection, claim connectors.Claim) *collectionIDs {
+	ids := &collectionIDs{field: cmp.Or(c.IDField, "_id"), stored: "_id", coll: coll, spec: claim.Spec, log: claim.Log}
 	if c.Key != nil && len(*c.Key) == 1 {
 		ids.field, ids.stored = (*c.Key)[0], (*c.Key)[0]
 	}
@@ -256,8 +260,8 @@ func (s *idSpeller) answerPerRow(ctx context.Context, questions []idQuestion) er
 
 func (c *collectionIDs) warnOfBoth(own, other bson.RawValue) {
 	c.warned.Do(func() {
-		c.log.Warn(fmt.Sprintf("collection %s spells %s in two ways, such as %s and %s; if a row has both documents, the second is no longer updated "+
-			"(to clean up, if the input can read all rows again: stop the route, run deleteMany({%s: {$type: %d}}) on the collection, then mqbctl checkpoint reset)",
-			c.coll.Name(), c.stored, appendJSON(nil, own), appendJSON(nil, other), c.stored, other.Type), logging.Surprise)
+		advice := remedy.IDsSpelledTwice(c.spec, fmt.Sprintf("{%s: {$type: %d}}", c.stored, other.Type))
+		c.log.Warn(fmt.Sprintf("collection %s spells %s in two ways, such as %s and %s; if a row has both documents, the second is no longer updated (%s)",
+			c.coll.Name(), c.stored, appendJSON(nil, own), appendJSON(nil, other), advice), logging.Surprise)
 	})
 }

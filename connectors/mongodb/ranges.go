@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -140,7 +141,7 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 func (s *source) rangeOf(partition connectors.Partition) (keys keyRange, err error) {
 	if text, ok := partition.Attributes[rangeAttribute]; ok {
 		if keys, err = decodeRange(text); err != nil {
-			return keys, s.wrapError("read the range of partition "+partition.ID, connectors.Permanent(err, newRangesHint))
+			return keys, s.wrapError("read the range of partition "+partition.ID, connectors.Permanent(err, remedy.RangesOutdated(s.spec)))
 		}
 	}
 
@@ -151,9 +152,7 @@ func (s *source) rangeOf(partition connectors.Partition) (keys keyRange, err err
 	return keys, nil
 }
 
-const newRangesHint = "delete the route and apply it again, to read all documents in new ranges; an output without a key then gets documents twice"
-
-var errOtherCollation = connectors.Permanent(errors.New("the collection has another collation than when its ranges were chosen"), newRangesHint)
+var errOtherCollation = errors.New("the collection has another collation than when its ranges were chosen")
 
 // findRange is findCollection for a partition. recorded is the result of an earlier Identify, or "".
 func (s *source) findRange(ctx context.Context, coll *mongo.Collection, partition connectors.Partition, recorded string) (found collection, keys keyRange, err error) {
@@ -167,13 +166,13 @@ func (s *source) findRange(ctx context.Context, coll *mongo.Collection, partitio
 		return found, keys, s.wrapError("read "+coll.Name(), &connectors.Error{
 			Class: connectors.ClassForeign,
 			Err:   fmt.Errorf("the stored position is for another range: %w", checkpoint.ErrForeign),
-			Hint:  "to read all documents again, run mqbctl checkpoint reset " + s.spec.Name,
+			Hint:  remedy.PositionUnusable(remedy.Partition{Spec: s.spec}),
 		})
 	}
 
 	found, err = s.findCollection(ctx, coll, recordedCollection)
 	if err == nil && !keys.isWhole() && !bytes.Equal(keys.Collation, found.collation) {
-		err = s.wrapError("read "+coll.Name(), errOtherCollation)
+		err = s.wrapError("read "+coll.Name(), connectors.Permanent(errOtherCollation, remedy.RangesOutdated(s.spec)))
 	}
 
 	return found, keys, err

@@ -354,7 +354,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 	case "delete":
 		op, doc = message.OpDelete, key
 	case "drop", "rename", "dropDatabase", "invalidate":
-		return r.source.wrapError("read "+r.coll.Name(), errReplaced)
+		return r.source.wrapError("read "+r.coll.Name(), r.source.replacedError())
 	default:
 		return nil // such as a new index
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -47,7 +48,7 @@ func (r *reader) checkAdded(ctx context.Context, added []capture.Listed) error {
 		}
 
 		if hasRows {
-			return r.GapOr(fmt.Errorf("%s was added to tables, and the first copy didn't read its rows: %w", table.Name, connectors.ErrGap), "read it with a route of its own; or ")
+			return r.GapWithHint(fmt.Errorf("%s was added to tables, and the first copy didn't read its rows: %w", table.Name, connectors.ErrGap), remedy.TableAdded(r.spec))
 		}
 	}
 
@@ -210,7 +211,7 @@ func (r *reader) checkMigration(before, present *capture.Table) error {
 
 func (r *reader) wrapCopyError(operation string, err error) error {
 	if _, hasHint := errors.AsType[*fault.Error](err); !hasHint && errors.Is(err, connectors.ErrGap) {
-		return r.Gap(err)
+		return r.GapWithHint(err, remedy.CopyBroken(r.spec))
 	}
 
 	return r.WrapError(operation, err)

@@ -72,7 +72,7 @@ func (r *reader) handleRows(ctx context.Context, rows *capture.Rows, isXA bool) 
 		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("transaction %s has only parts of JSON values", r.transaction.gtid)), "set binlog_row_value_options = ''")
 	case isXA:
 		return connectors.Permanent(r.Describe("read the binary log", fmt.Errorf("%s was changed in an XA transaction, of which the log doesn't say whether it is committed", rows.Map.Name)),
-			"use plain transactions for this table, then run mqbctl checkpoint reset "+r.spec.Name)
+			"use plain transactions for this table. Then, "+r.GapHint)
 	}
 
 	table, err := r.tableOf(ctx, rows.Map)

@@ -13,6 +13,7 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // copiedTable is a table whose existing rows are read.
@@ -76,7 +77,7 @@ func (s *server) compareValues(ctx context.Context, t copiedTable, column *captu
 	right, rightErr := t.Literal(column, b)
 	switch err := cmp.Or(leftErr, rightErr); {
 	case err != nil:
-		return 0, s.Gap(err)
+		return 0, s.GapWithHint(err, remedy.CopyBroken(s.spec))
 	case left == right, column.IsDate():
 		return strings.Compare(left, right), nil
 	case parseNumber(left) != nil && parseNumber(right) != nil:

@@ -16,7 +16,7 @@ func (c *Config) splitName() string { return changes.SplitName(c.Partitions, "a 
 func (s *source) split() changes.Split {
 	return changes.Split{
 		Name: s.config.splitName(), Count: s.config.Partitions, IDPrefix: "snapshot", PartSource: s.dial.Database(),
-		Route: s.spec.Name, Input: "mysql_cdc",
+		Spec: s.spec, Input: "mysql_cdc",
 	}
 }
 

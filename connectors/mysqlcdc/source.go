@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -38,7 +39,7 @@ var (
 
 func newSource(config any, site connectors.Site) (connectors.Source, error) {
 	s := &source{config: config.(*Config), spec: site.Spec}
-	s.Reporter = newReporter(s.spec.Name, s.config)
+	s.Reporter = newReporter(s.spec)
 	settings, err := s.config.TLS.ClientIfGiven(site.Spec.Access)
 	if err != nil {
 		return nil, connectors.Permanent(s.Describe("connect", err), "")
@@ -173,7 +174,8 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 
 	identity += ranges
 	if recorded != "" && recorded != identity {
-		return "", s.Gap(fmt.Errorf("the position belongs to a server of %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
+		return "", s.GapWithHint(fmt.Errorf("the position belongs to a server of %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign),
+			"correct url if it is wrong. Otherwise, "+s.GapHint)
 	}
 
 	return identity, nil
@@ -264,14 +266,9 @@ func (s *source) serverID(claim connectors.Claim) uint32 {
 	return uint32(xxh3.HashString(claim.RouteUID+"/"+claim.Route)) | 1<<31
 }
 
-func newReporter(route string, config *Config) capture.Reporter {
-	hint := "to continue with the changes from now on, run mqbctl checkpoint reset " + route + "; the output lacks those in between"
-	if config.Consume != "capture_new" {
-		hint = "to copy all tables again, empty the output and run mqbctl checkpoint reset " + route
-	}
-
+func newReporter(spec *route.Spec) capture.Reporter {
 	return capture.Reporter{
-		Prefix: "route " + route + ": MySQL", GapHint: hint, RivalHint: "if no other run of this route has taken over, set another server_id",
+		Prefix: "route " + spec.Name + ": MySQL", GapHint: remedy.ChangesLost(spec), RivalHint: "if no other run of this route has taken over, set another server_id",
 	}
 }
 

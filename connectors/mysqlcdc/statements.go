@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -108,7 +109,7 @@ func (r *reader) applyOnRewrite(fact cdc.Fact, problem string) error {
 		return nil
 	}
 
-	return r.GapOr(fmt.Errorf("%s: %w", problem, connectors.ErrGap), "if the output doesn't need them, set on_rewrite: warn; or ")
+	return r.GapWithHint(fmt.Errorf("%s: %w", problem, connectors.ErrGap), remedy.RowsUnlogged(r.spec))
 }
 
 // checkWrite reports a statement that may have changed our rows.

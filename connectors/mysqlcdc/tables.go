@@ -103,7 +103,7 @@ func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (
 	if !logged.HasNames && !complete(&logged, present) {
 		return nil, connectors.Permanent(
 			r.Describe("read the binary log", fmt.Errorf("%s was altered or dropped since, or the user may not read all of it, and the log has no names of columns", name)),
-			r.Provider.SettingHint("binlog_row_metadata", "'FULL'")+", then run mqbctl checkpoint reset "+r.spec.Name+"; the output lacks the changes in between")
+			r.Provider.SettingHint("binlog_row_metadata", "'FULL'")+". Then, "+r.GapHint)
 	}
 
 	var sqlTypes []string
@@ -121,7 +121,7 @@ func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (
 		case at >= 0 && column.Type != column.PlainType() && present.Columns[at].Scale > 0:
 			return nil, connectors.Permanent(
 				r.Describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),
-				"run ALTER TABLE "+capture.QuoteTable(name)+" FORCE, then mqbctl checkpoint reset "+r.spec.Name)
+				"run ALTER TABLE "+capture.QuoteTable(name)+" FORCE. Then, "+r.GapHint)
 		case at >= 0 && column.IsLike(&present.Columns[at].Column):
 			column.Alias, sqlTypes = present.Columns[at].Alias, append(sqlTypes, present.Columns[at].ColumnType)
 		default:

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -84,7 +85,7 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) (added bool, 
 
 	if err := r.log.Load().CheckText(r.pending, db.Selection{}); err != nil {
 		return false, connectors.Permanent(r.describe("read slot "+r.config.SlotName, err),
-			fmt.Sprintf("%s; then run SELECT pg_drop_replication_slot('%s') and mqbctl checkpoint reset %s, which skips the unread changes", dial.EncodingRemedy, r.config.SlotName, r.spec.Name))
+			dial.EncodingRemedy+". To get past the change, "+remedy.SlotUnusable(r.spec, r.config.SlotName))
 	}
 
 	if r.splits(relation, operation) {

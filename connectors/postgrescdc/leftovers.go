@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -24,7 +25,7 @@ func (s *source) Leftovers() (leftovers []connectors.Leftover) {
 	if s.config.Consume != "snapshot" {
 		leftovers = append(leftovers, connectors.Leftover{
 			Kind: "replication slot", Name: s.config.SlotName, Place: place, Locate: s.locate, Remove: s.dropSlot,
-			Advice: "the server keeps its log for it until the disk is full; run SELECT pg_drop_replication_slot('" + s.config.SlotName + "')",
+			Advice: remedy.SlotLeft(s.config.SlotName),
 		})
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // findPublication returns the OID of the publication, or 0.
@@ -25,7 +26,7 @@ func (s *source) findPublication(ctx context.Context, conn *pgx.Conn) (oid uint3
 // the time of each change, so the slot is useless from there on.
 func (s *source) publicationGap() error {
 	return s.gapWithHint(fmt.Errorf("publication %s was dropped or is newer than the slot, so the server can't send the changes made without it: %w", s.config.Publication, connectors.ErrGap),
-		fmt.Sprintf("create it again, or let create_publication do so; then run SELECT pg_drop_replication_slot('%s') and mqbctl checkpoint reset %s", s.config.SlotName, s.spec.Name))
+		"create it again, unless it exists or create_publication is set. To get a new slot, "+remedy.SlotUnusable(s.spec, s.config.SlotName))
 }
 
 // preparePublication checks the publication, and creates or extends it on request.

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 const unsentRows = ", and the server sends no changes for the rows that it had"
@@ -127,18 +128,9 @@ func (r *reader) reportDetached(name string) error {
 // reportFact stops the route or warns, as its settings say.
 func (r *reader) reportFact(fact cdc.Fact, table, what string) error {
 	if !fact.Stops(r.config.Consume, r.config.OnRewrite) {
-		r.claim.Log.Warn("the output may have a gap: a table "+what+" (copy the table again if the output needs its rows)", "table", table)
+		r.claim.Log.Warn("the output may have a gap: a table "+what+" ("+remedy.RowsMissing(r.spec)+")", "table", table)
 		return nil
 	}
 
-	hint := "to continue without these rows, set on_rewrite: warn"
-	if r.config.OnRewrite == "" {
-		hint += " or consume: capture_new,"
-	}
-
-	if r.config.Consume == "capture_all" {
-		hint = "to copy all tables again, run mqbctl checkpoint reset " + r.spec.Name + "; " + hint
-	}
-
-	return r.gapWithHint(fmt.Errorf("table %s %s: %w", table, what, connectors.ErrGap), hint+" and use --position keep")
+	return r.gapWithHint(fmt.Errorf("table %s %s: %w", table, what, connectors.ErrGap), remedy.RowsUnlogged(r.spec))
 }

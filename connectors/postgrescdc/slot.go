@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // session is a replication connection, which also runs statements until it streams. See dialSession for
@@ -122,6 +123,8 @@ func (s *source) slotError(verb string, err error) error {
 		return connectors.Permanent(s.describe(operation, err), "stop the other program, or set another slot_name")
 	case errors.Is(err, capture.ErrNoPublication):
 		return s.publicationGap()
+	case errors.Is(err, capture.ErrSlotLost):
+		return s.gapWithHint(err, remedy.SlotUnusable(s.spec, s.config.SlotName))
 	case errors.Is(err, connectors.ErrGap):
 		return s.gap(err)
 	case errors.Is(err, capture.ErrDisconnected):

@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -84,7 +85,8 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 
 	identity += ranges
 	if recorded != "" && recorded != identity {
-		return "", s.gap(fmt.Errorf("the position belongs to %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign))
+		return "", s.gapWithHint(fmt.Errorf("the position belongs to %s, and this is %s: %w", recorded, identity, checkpoint.ErrForeign),
+			"correct url if it is wrong. Otherwise, "+remedy.ChangesLost(s.spec))
 	}
 
 	return identity, nil
@@ -158,16 +160,12 @@ func (s *source) describe(operation string, err error) error {
 
 // gap says what to do about lost changes.
 func (s *source) gap(err error) error {
-	if s.config.Consume == "capture_all" {
-		return s.copyGap(err)
-	}
-
-	return s.gapWithHint(err, "to continue with the changes from now on, run mqbctl checkpoint reset "+s.spec.Name+"; the output lacks those in between")
+	return s.gapWithHint(err, remedy.ChangesLost(s.spec))
 }
 
 // copyGap is a gap that a new copy closes.
 func (s *source) copyGap(err error) error {
-	return s.gapWithHint(err, "to copy all tables again, run mqbctl checkpoint reset "+s.spec.Name+"; the output keeps rows that were deleted meanwhile")
+	return s.gapWithHint(err, remedy.CopyBroken(s.spec))
 }
 
 func (s *source) gapWithHint(err error, hint string) error {
@@ -183,7 +181,7 @@ var remedies = map[string]string{
 	"3D000": "create the database, or correct url",
 	"42501": "the user in url needs the right to replicate, and a publication needs the owner of its tables",
 	"53300": "raise max_wal_senders and max_connections of the server",
-	"53400": "drop unused replication slots, or raise max_replication_slots of the server",
+	"53400": "raise max_replication_slots of the server, or drop a slot that no program needs any more",
 }
 
 // wrapError adds the operation, the class and a hint to an error.

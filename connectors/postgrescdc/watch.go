@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // The stream says nothing when a table is replaced or rewritten, or joins the publication with its
@@ -324,5 +325,5 @@ func (r *reader) reportReplaced(m *member, known tableRecord) error {
 		return r.gap(err)
 	}
 
-	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s, and then mqbctl checkpoint reset %s", dial.Quote(r.config.Publication), m.name, r.spec.Name))
+	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s. Then, %s", dial.Quote(r.config.Publication), m.name, remedy.ChangesLost(r.spec)))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -88,7 +89,7 @@ func (w *keyWriter) Write(ctx context.Context, batch *message.Batch, i, j int) e
 
 var (
 	errTombstone = errors.New("the record is a tombstone (to delete its key, add the step on_tombstone: delete; or leave it out with on_tombstone: skip)")
-	errTruncate  = errors.New("the source table was truncated, and mqb doesn't know which keys came from it (delete them yourself, and set on_truncate: ignore)")
+	errTruncate  = errors.New("the source table was truncated, and mqb doesn't know which keys came from it (" + remedy.SourceTruncated(false) + ")")
 )
 
 // addMessage adds what message m does to the keys. If it refuses a change, it deletes the key, since the value there
@@ -198,7 +199,7 @@ func (w *keyWriter) send(ctx context.Context, request *keyRequest) error {
 		}
 
 		if result == fenceMissing {
-			w.claim.Log.Warn("redis: the fence is gone, so the server may have lost other keys too (they stay missing until their next write, or a reset of the route)",
+			w.claim.Log.Warn("redis: the fence is gone, so the server may have lost other keys too ("+remedy.RowsMissing(w.claim.Spec)+")",
 				"key", w.fenceKey, logging.Event)
 		}
 	}

@@ -36,6 +36,9 @@ func TransactionOf(id []byte) Transaction { return Transaction(hash(id)) }
 
 // Rows are the displaced rows of one output in one run. They are safe for concurrent use.
 type Rows struct {
+	// Advice is the hint of the error that Take returns after too many keys.
+	Advice string
+
 	leg string
 
 	mu                 sync.Mutex
@@ -179,9 +182,7 @@ func (r *Rows) Take(name string, transaction Transaction, key []byte) (row any, 
 	if from == nil {
 		return nil, false, nil
 	} else if from.lacksKeys {
-		return nil, false, fault.Permanent(fmt.Errorf("%s: %w", cmp.Or(name, "the output"), errTooMany),
-			"if the table keeps rows that the source has deleted, set on_truncate: ignore until the route has caught up, and then compare them; "+
-				"otherwise empty it, set consume: capture_all, and run mqbctl checkpoint reset")
+		return nil, false, fault.Permanent(fmt.Errorf("%s: %w", cmp.Or(name, "the output"), errTooMany), r.Advice)
 	}
 
 	at := hash(key)

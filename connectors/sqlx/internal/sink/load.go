@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // A load (load_mode) is a single transaction. Its rows go to the table itself, so that
@@ -38,7 +39,7 @@ func deleteRows(c *config.Endpoint, table string, claim *connectors.Claim) (stri
 		return "", nil
 	case !claim.Record.Position.IsZero():
 		return "", connectors.Permanent(fmt.Errorf("table %s has the rows of an earlier load, and the input continues after them: replace would keep only the new rows", table),
-			"to load everything again, reset the position with mqbctl checkpoint reset, or start mqbctl run with another --data-dir; to keep the earlier rows, set load_mode: atomic_append")
+			remedy.LoadRepeated(claim.Spec))
 	}
 
 	return "DELETE FROM " + table, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -256,7 +257,7 @@ func (r *drainReader) inheritSent() error {
 		return &connectors.Error{
 			Class: connectors.ClassForeign,
 			Err:   fmt.Errorf("route %s: %s: the stored position is not for this order_column and primary key: %w", r.claim.Spec.Name, r.source.rows.cfg.Dialect(), checkpoint.ErrForeign),
-			Hint:  "undo the change, or send all rows of the table with mqbctl checkpoint reset " + r.claim.Spec.Name,
+			Hint:  "undo the change. Or, " + remedy.PositionUnusable(remedy.Partition{Spec: r.claim.Spec}),
 		}
 	}
 

@@ -202,7 +202,7 @@ func mysqlPlaceColumn(name string, column message.Column, fieldType string, labe
 			return value, nil, nil
 		}
 
-		return "", nil, connectors.Permanent(fmt.Errorf("the stored position has %q, which is not a value of %s %s", text, column.Name, column.Native), "to read all rows again, run mqbctl checkpoint reset")
+		return "", nil, fmt.Errorf("%w: the stored position has %q, which is not a value of %s %s", errAltered, text, column.Name, column.Native)
 	}
 	return place
 }

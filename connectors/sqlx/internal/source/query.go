@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -55,7 +56,7 @@ func (s *querySource) Check(ctx context.Context) error {
 func (s *querySource) Open(_ context.Context, claim connectors.Claim) (connectors.Reader, error) {
 	// The position is that of the slowest output, so the rows that only the others have can't be compared.
 	if claim.Resumed && !claim.Rewound && len(s.database.spec.Outputs()) > 1 {
-		return nil, s.resumeError("it has several outputs, which may have different rows by now", restartHint)
+		return nil, s.resumeError("it has several outputs, which may have different rows by now")
 	}
 
 	return newQueryReader(s, claim)
@@ -76,10 +77,9 @@ func (s *querySource) newResult() queryResult {
 	return newSQLResult(s.database, query)
 }
 
-const restartHint = "start again with copy --overwrite, or empty the output and use copy --no-resume or checkpoint reset"
-
-func (s *querySource) resumeError(why, hint string) error {
-	return connectors.Permanent(fmt.Errorf("route %s: %s: cannot resume the query: %s", s.database.spec.Name, s.database.cfg.Dialect(), why), hint)
+func (s *querySource) resumeError(why string) error {
+	return connectors.Permanent(fmt.Errorf("route %s: %s: cannot resume the query: %s", s.database.spec.Name, s.database.cfg.Dialect(), why),
+		remedy.QueryInterrupted(s.database.spec))
 }
 
 // wrapError lets a run retry only after a lost connection, since a query that failed may be expensive.

@@ -125,8 +125,7 @@ func (r *queryReader) start(ctx context.Context) error {
 	}
 
 	if r.read != r.committed && (err == nil || errors.Is(err, connectors.ErrEndOfInput)) {
-		return r.source.resumeError("its result no longer begins with the "+wording.Count(r.committed.rows, "row")+" read before",
-			restartHint+"; ORDER BY keeps the order of rows")
+		return r.source.resumeError("its result no longer begins with the " + wording.Count(r.committed.rows, "row") + " read before; only ORDER BY keeps the order of rows")
 	}
 
 	return err

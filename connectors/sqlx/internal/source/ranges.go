@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -63,10 +64,8 @@ func (r keyRange) checkColumns(place []string) error {
 		return nil
 	}
 
-	return connectors.Permanent(fmt.Errorf("its ranges were chosen by %s, but its rows are now sorted by %s", strings.Join(r.Columns, ", "), strings.Join(place, ", ")), newRangesHint)
+	return fmt.Errorf("%w: its ranges were chosen by %s, but its rows are now sorted by %s", errAltered, strings.Join(r.Columns, ", "), strings.Join(place, ", "))
 }
-
-const newRangesHint = "undo the change of the table, or delete the route and apply it again to read all rows in new ranges; an output without a key then gets rows twice"
 
 // rangePartitions returns the partitions of a table that is split, without their ranges.
 func rangePartitions(c *config.Endpoint) []connectors.Partition {
@@ -130,7 +129,7 @@ func (s *source) checkSameRange(keys keyRange, recorded string) error {
 	return &connectors.Error{
 		Class: connectors.ClassForeign,
 		Err:   fmt.Errorf("route %s: %s: the stored position is for another range of table %s: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, checkpoint.ErrForeign),
-		Hint:  "to read all of its rows again, run mqbctl checkpoint reset " + s.spec.Name,
+		Hint:  remedy.PositionUnusable(remedy.Partition{Spec: s.spec}),
 	}
 }
 
@@ -171,7 +170,7 @@ func checkBoundaryOrder(ctx context.Context, table cursorTable, keys keyRange) e
 
 	_, overlaps, err := table.lastValue(ctx, nil)
 	if overlaps {
-		return connectors.Permanent(fmt.Errorf("the order of %s has changed, so its ranges overlap", strings.Join(keys.Columns, ", ")), newRangesHint)
+		return fmt.Errorf("%w: the order of %s has changed, so its ranges overlap", errAltered, strings.Join(keys.Columns, ", "))
 	}
 
 	return err

@@ -22,6 +22,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -163,6 +164,9 @@ func (s *source) tableWarnings(table cursorTable) []string {
 	return slices.Concat(table.warnings(), s.rangeWarnings(table.rowsTable()))
 }
 
+// errAltered means that a stored position or range no longer fits the table.
+var errAltered = errors.New("the table was altered")
+
 // Identify notices a table that was dropped and created again, since its ids start anew.
 func (s *source) Identify(ctx context.Context, partition connectors.Partition, recorded string) (string, error) {
 	keys, err := s.rangeOf(partition)
@@ -185,7 +189,7 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 	if recorded != "" && identity != recorded {
 		return "", &connectors.Error{
 			Class: connectors.ClassGap, Err: fmt.Errorf("route %s: %s: table %s was created again since it was read: %w", s.spec.Name, s.cfg.Dialect(), s.cfg.Table, connectors.ErrGap),
-			Hint: "to read all of its rows, run mqbctl checkpoint reset " + s.spec.Name,
+			Hint: remedy.TableReplaced(s.spec, "table"),
 		}
 	}
 
@@ -235,6 +239,10 @@ func (s *source) wrapError(operation string, err error) error {
 	class, hint := postgres.Classify(err), ""
 	err = fmt.Errorf("route %s: %s: %s: %w", s.spec.Name, s.cfg.Dialect(), operation, postgres.ShortenConnectError(err))
 	switch {
+	case errors.Is(err, errAltered) && s.cfg.Partitions > 1:
+		return connectors.Permanent(err, remedy.RangesOutdated(s.spec))
+	case errors.Is(err, errAltered):
+		return connectors.Permanent(err, "undo the change. Or, "+remedy.PositionUnusable(remedy.Partition{Spec: s.spec}))
 	case errors.Is(err, dialect.ErrNoTable), postgres.Code(err) == postgres.CodeUndefinedTable, mysql.Code(err) == mysql.CodeNoSuchTable:
 		return connectors.Permanent(err, "create the table, or correct its name")
 	case mysql.Code(err) == dialect.CodeNoTableRight, mysql.Code(err) == dialect.CodeNoColumnRight:

@@ -26,11 +26,11 @@ func (r Reporter) Describe(operation string, err error) error {
 }
 
 // Gap says what to do about lost changes.
-func (r Reporter) Gap(err error) error { return r.GapOr(err, "") }
+func (r Reporter) Gap(err error) error { return r.GapWithHint(err, r.GapHint) }
 
-// GapOr is Gap with another remedy at the start of the hint.
-func (r Reporter) GapOr(err error, remedy string) error {
-	return &fault.Error{Class: fault.Classify(err), Err: r.Describe("read the binary log", err), Hint: remedy + r.GapHint}
+// GapWithHint is Gap with another hint.
+func (r Reporter) GapWithHint(err error, hint string) error {
+	return fault.WithHint(r.Describe("read the binary log", err), hint)
 }
 
 const (

@@ -22,6 +22,9 @@ type Slot struct {
 	MayBeForeign bool
 }
 
+// ErrSlotLost means that the server has invalidated a slot, which can never be read again.
+var ErrSlotLost = fmt.Errorf("the server has deleted changes that were not read yet; max_slot_wal_keep_size is too small: %w", fault.ErrGap)
+
 // ForeignReaderError is the name of another application that reads a slot.
 type ForeignReaderError string
 
@@ -79,7 +82,7 @@ func (s Slot) Check(ctx context.Context, conn *pgx.Conn, from LSN) error {
 	case state == nil:
 		return fmt.Errorf("the slot was dropped, and with it the changes since %s: %w", from, fault.ErrGap)
 	case state.isLost:
-		return fmt.Errorf("the server has deleted changes that were not read yet; max_slot_wal_keep_size is too small: %w", fault.ErrGap)
+		return ErrSlotLost
 	case state.Confirmed > from:
 		return fmt.Errorf("the slot is at %s, after the position %s: another program has read it, it was created again, or the target was restored: %w", state.Confirmed, from, fault.ErrGap)
 	}
