@@ -42,6 +42,8 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		return "continues with the oldest record that the input still has", nil
 	case value == "" && input.Start != "":
 		return remedy.Unknown.Skips(nameMoved(name, partitions)) + ", since the route starts " + input.Start, nil
+	case value == "" && def.sink.Load && def.sink.Replaces:
+		return remedy.ReplacesTable, nil
 	}
 
 	var claims []claim
