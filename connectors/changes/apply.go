@@ -141,8 +141,7 @@ var ErrNoRow = errors.New("the update has only a part of the row, and the output
 
 // KeylessDeleteError returns the error of a delete whose payload has no value for a key column.
 func KeylessDeleteError(column string) error {
-	return fmt.Errorf("the delete has no value for the key %q, so its row can't be found "+
-		"(use the key of the source table, set REPLICA IDENTITY FULL on it in PostgreSQL, or set on_delete: ignore)", column)
+	return fmt.Errorf("the delete has no value for the key %q, so its row can't be found (%s)", column, remedy.DeleteLacksKey())
 }
 
 // Reader tells an output with a key how to apply messages. Only one goroutine at a time uses it.

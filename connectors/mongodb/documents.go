@@ -135,6 +135,7 @@ func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*enc
 
 	if c.onlyInserts {
 		e.warnOfLog = sync.OnceFunc(func() {
+			//advice:none the output would only follow its input, and no record is lost or repeated
 			claim.Log.Warn("the output changes no existing document, as in release ec8e20a", "hint", "to apply updates and deletes, set on_delete: delete")
 		})
 	}

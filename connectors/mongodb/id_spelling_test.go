@@ -84,7 +84,7 @@ func TestCollectionWithBothSpellingsGetsNoFurtherDoubles(t *testing.T) {
 		output.mustWrite(changesOf(table, "update "+uuidText(1)+" a x", "update "+uuidText(2)+" b x", "update "+uuidText(3)+" c x"))
 
 		output.expect(`{"v":"a"} {"v":"b"} {"v":"c"} {"v":"stale"}`, "_id", "id", "big")
-		if strings.Count(log.String(), "deleteMany({_id: {$type: 2}})") != 1 {
+		if strings.Count(log.String(), "remove the second document") != 1 {
 			t.Errorf("want one warning with the way to clean up: %s", &log)
 		}
 	})

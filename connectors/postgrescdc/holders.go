@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // missedRows says that a published table shows rows that the route doesn't get. The zero value is none.
@@ -50,7 +51,7 @@ func (s *source) refuseMissedRows(missed missedRows) error {
 	}
 
 	if s.config.Consume != "snapshot" {
-		missed.hint += "; to continue without these rows, set on_rewrite: warn"
+		missed.hint += ". Or, " + remedy.RowsUnpublished()
 	}
 
 	return connectors.Permanent(s.describe("check publication "+s.config.Publication, errors.New(missed.problem)), missed.hint)

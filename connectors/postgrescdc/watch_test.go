@@ -249,7 +249,7 @@ func TestTableAddedToTheConfigurationIsAGapUntilItIsAccepted(t *testing.T) {
 	route.mustRun(t)
 
 	route.keys = ", consume: capture_all, create_publication: true, publication_tables: [t, other]"
-	if _, err := route.run(t); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "public.other joined") || !strings.Contains(err.Error(), "consume: capture_new") {
+	if _, err := route.run(t); !errors.Is(err, connectors.ErrGap) || !strings.Contains(err.Error(), "public.other joined") || !strings.Contains(err.Error(), "on_rewrite: warn") {
 		t.Error(err)
 	}
 

@@ -30,6 +30,11 @@ func RowsUnlogged(spec *route.Spec) string {
 	return copyAgain(spec) + ". Or, if the output doesn't need these rows, set on_rewrite: warn" + keepPosition() + ", which skips them, and those of later rewrites"
 }
 
+// RowsUnpublished is for a table that keeps rows where the route can't follow them, such as in a child table.
+func RowsUnpublished() string {
+	return "to continue without these rows, set on_rewrite: warn" + keepPosition() + ", which skips them, and those of later rewrites"
+}
+
 // TableAdded is for a table that a route has got after its first copy.
 func TableAdded(spec *route.Spec) string {
 	return "to read it with a route of its own, remove it from tables" + keepPosition() + ". Or, " + copyAgain(spec)

@@ -48,6 +48,12 @@ func SourceTruncated(canDelete bool) string {
 	return advice + ". Then run " + mqbctl("apply", "FILE", "--position", "keep")
 }
 
+// DeleteLacksKey is for a delete without the key of the output. REPLICA IDENTITY doesn't change a delete that is in the log.
+func DeleteLacksKey() string {
+	return "use the key of the source table; or set on_delete: ignore, which skips each delete, so the output keeps those rows. Then run " +
+		mqbctl("apply", "FILE", "--position", "keep") + ". In PostgreSQL, REPLICA IDENTITY FULL gives later deletes all columns"
+}
+
 // TruncateTooLarge is for a truncate that MongoDB can't apply in one transaction.
 func TruncateTooLarge() string {
 	return "the truncate is too large for a transaction; remove the table's documents from the collection yourself, and the route continues"

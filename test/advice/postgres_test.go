@@ -146,6 +146,53 @@ func TestPostgresTableJoinsWithRows(t *testing.T) {
 	})
 }
 
+func TestPostgresChildIsNotPublished(t *testing.T) {
+	t.Parallel()
+	in, l := newPGSource(t, harness.Postgres(t)), newCluster(t)
+	out := l.newTable()
+	in.start(l, out)
+	dbWhilePaused(l, func() {
+		in.exec("CREATE TABLE child () INHERITS (t); " + dbInsert("child", in.next(10)))
+		in.send(5)
+	})
+
+	advised := take(t, remedy.RowsUnpublished, l.awaitAdvice("on_rewrite"))
+	l.writeRoute(in.input(dbSetting(t, advised)), out.output())
+	l.follow(advised)
+	advised.check(t, in.costIn(out), tally{lost: 10})
+}
+
+// The output's key is n, and the deletes of 10 rows have only id. A delete that is lost leaves its row in the output.
+//
+//tier:soak ignore
+func TestPostgresDeleteLacksTheKey(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		keys string
+		want tally
+	}{
+		"other key": {"key: id", tally{}},
+		"ignore":    {"key: n, on_delete: ignore", tally{lost: 10}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			in, l := newPGSource(t, harness.Postgres(t)), newCluster(t)
+			out, output := newDBMirror(l)
+			harness.SQLiteExec(t, out.path, "CREATE UNIQUE INDEX by_n ON t (n)")
+			input := in.input("consume: capture_all")
+			l.apply(input, strings.Replace(output, "key: id, %s", "key: n", 1))
+			in.catchUp(out.ids)
+			out.await(in.send(100))
+			in.exec("DELETE FROM t WHERE id < 10")
+
+			advised := take(t, remedy.DeleteLacksKey, dbAwaitError(l, "Then run"))
+			l.writeRoute(input, strings.Replace(output, "key: id, %s", test.keys, 1))
+			l.follow(advised)
+			advised.check(t, tally{lost: len(in.catchUp(out.ids)) - 90}, test.want)
+		})
+	}
+}
+
 func TestPostgresWarnsOfMissingRows(t *testing.T) {
 	t.Parallel()
 	in, l := newPGSource(t, harness.Postgres(t)), newCluster(t)
