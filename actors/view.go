@@ -103,6 +103,7 @@ func (v *partitionView) setBacklog(look uint64, b connectors.Backlog) {
 	}
 
 	v.backlog = &b
+	v.stats.NoteBacklog(b.Count)
 	if b.Count < 0 && b.Since.IsZero() {
 		v.backlog = nil
 	}

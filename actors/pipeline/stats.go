@@ -38,6 +38,7 @@ type Stats struct {
 	// Input and Output measure single calls, if the route has the middleware metrics.
 	Input, Output CallStats
 	Lag           atomic.Int64
+	backlog       atomic.Int64 // see NoteBacklog
 	position      atomic.Pointer[message.Position]
 	record        atomic.Pointer[checkpoint.Record]
 

@@ -64,12 +64,23 @@ func (r *run) timeWaits(read, ready chan item) (stop func()) {
 	}, r.Prompt)
 }
 
-// hasMoreInput reports whether the input has records after a batch. If it doesn't know, a full batch suggests so.
-// The lag of a database's log proves nothing, since it includes the changes of other tables.
+// NoteBacklog takes the lag that the node has asked the server for. Many readers don't know theirs.
+func (s *Stats) NoteBacklog(count int64) { s.backlog.Store(count) }
+
+// hasMoreInput reports whether the input has records after a batch. If nobody knows, a full batch suggests so.
 func (r *run) hasMoreInput(batch *message.Batch, lag int64) bool {
 	spec := r.Claim.Spec
+	switch {
+	case lag == 0:
+		return false
+	case spec.ExitOnEmpty, batch.Read >= max(spec.BatchSize, 2):
+		return true
+	case spec.InputCapabilities().HoldsLog: // the lag of a database's log includes the changes of other tables
+		return false
+	}
 
-	return lag != 0 && (lag > 0 && !spec.InputCapabilities().HoldsLog || spec.ExitOnEmpty || batch.Read >= max(spec.BatchSize, 2))
+	// The server also counts the records that are on their way.
+	return lag > 0 || r.Stats.backlog.Load() > int64(spec.BatchSize)+countInFlight(r.Stats.Counters())
 }
 
 func (s *Stats) writeWatch() *cause.Watch { return &cmp.Or(s.route, s).watches.output }

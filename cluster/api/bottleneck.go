@@ -149,18 +149,21 @@ func (f *bottleneckFinder) measure(view *Route, rows []Lease) routeBacklog {
 
 // chooseBottleneck returns the kind with the largest share, unless that is only a symptom.
 func chooseBottleneck(shares map[string]float64) bottleneck.Kind {
-	weights := [len(bottleneck.Kinds)]float64{}
+	var weights [len(bottleneck.Kinds)]float64
 	for _, kind := range bottleneck.Kinds {
 		weights[kind] = shares[kind.String()]
 	}
 
+	// The partitions that have a connection wait for their server, and the batches of the others fill the memory.
+	// So a quarter of the remaining time shows that there are too few connections.
+	if share := weights[bottleneck.Connection]; share > 0 && share >= (1-weights[bottleneck.Memory])/4 {
+		return bottleneck.Connection
+	}
+
 	// A reader also works while a slow output collects its next transaction. A slow input leaves no queue at all.
 	weights[bottleneck.Input] /= 2
-
-	// Batches that wait for a connection fill the memory. More of it would only make their queue longer.
-	if weights[bottleneck.Connection] >= (1-weights[bottleneck.Memory])/4 && weights[bottleneck.Connection] > 0 {
-		weights[bottleneck.Connection] += weights[bottleneck.Memory]
-	}
+	// Partitions that wait for memory do nothing at all, so a quarter of the time is enough there too.
+	weights[bottleneck.Memory] *= 3
 
 	return slices.MaxFunc(bottleneck.Kinds[:], func(a, b bottleneck.Kind) int { return cmp.Compare(weights[a], weights[b]) })
 }
@@ -171,7 +174,7 @@ func (b *routeBacklog) advise(kind bottleneck.Kind) string {
 	case kind == bottleneck.Limiter:
 		return "If the output can take more, raise messages_per_second of the limiter, and " + applyPlain + "."
 	case kind == bottleneck.Memory:
-		return "Start " + b.node + " with a higher --memory."
+		return "If the output can take more at once, start " + b.node + " with a higher --memory."
 	case kind == bottleneck.Connection && b.connections[stage].name != "":
 		return "If the database has room, " + b.connections[stage].raise(" of the "+stage, applyKeeping)
 	case kind == bottleneck.Connection:
@@ -184,7 +187,7 @@ func (b *routeBacklog) advise(kind bottleneck.Kind) string {
 
 	case kind == bottleneck.Output && b.requests.name != "" && b.requests.value < b.batchSize:
 		return "If the service has room, " + b.requests.raise(" of the output", applyKeeping)
-	case b.batchSize < usualBatchSize && (kind == bottleneck.Input && b.readsBatches || kind == bottleneck.Output && b.writesBatches):
+	case kind == bottleneck.Output && b.writesBatches && b.batchSize < usualBatchSize:
 		return capitalize(limitKey{"batch_size", b.batchSize, usualBatchSize}.raise(" of the route", applyPlain))
 
 	case b.consumers > 0:

@@ -52,7 +52,7 @@ func TestAdviceNamesOnlyAChangeThatTheRouteCanMake(t *testing.T) {
 		{"output", "", "{input: {QUEUE}, output: {" + table + "}}", "raise partitions of the route from 1 to 4"},
 		{"output", "", "{input: {QUEUE}, output: {file: {path: /out.jsonl}}}", "Make the system of the output faster"},
 
-		{"input", "", "{batch_size: 500, input: {" + cursor + "}, output: {SERVICE}}", "Raise batch_size of the route from 500 to 1024"},
+		{"input", "", "{input: {QUEUE}, output: {SERVICE}}", "raise partitions of the route from 1 to 4"},
 		{"input", "", "{input: {" + cursor + "}, output: {SERVICE}}", "Make the system of the input faster"},
 		{"input", "", "{batch_size: 10, input: {FILES}, output: {SERVICE}}", "Make the system of the input faster"},
 
@@ -101,5 +101,25 @@ func TestAnotherNodeDoesNotHelpPartitionsThatCannotMove(t *testing.T) {
 	s.Partitions[partitionKey{"r", "0"}] = lease.Partition{ID: "0", Node: "n1"}
 	if found := s.RoutesView(about).Routes[0].Bottleneck; found.NodeHelps {
 		t.Errorf("on the disk of a node: %+v", found)
+	}
+}
+
+func TestTheLargestShareIsTheBottleneckUnlessItIsASymptom(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		shares map[string]float64
+		want   string
+	}{
+		{map[string]float64{"output": 0.7, "connection": 0.3}, "connection"},
+		{map[string]float64{"output": 0.9, "connection": 0.1}, "output"},
+		{map[string]float64{"memory": 0.9, "connection": 0.06, "output": 0.04}, "connection"},
+		{map[string]float64{"memory": 1}, "memory"},
+		{map[string]float64{"memory": 0.4, "output": 0.6}, "memory"},
+		{map[string]float64{"input": 0.6, "output": 0.4}, "output"},
+		{map[string]float64{"input": 0.8, "output": 0.2}, "input"},
+	} {
+		if got := chooseBottleneck(test.shares).String(); got != test.want {
+			t.Errorf("%v: got %s, want %s", test.shares, got, test.want)
+		}
 	}
 }

@@ -38,12 +38,12 @@ func (s *Snapshot) scaleChecks() []Check {
 	}
 
 	var limited []Check
-	var helped []string
+	helped := 0
 	for _, route := range s.RoutesView(s.about).Routes {
 		if found := route.Bottleneck; found != nil {
 			limited = append(limited, Check{VerdictOK, checkScale, route.Name, found.Cause, found.Next})
 			if found.NodeHelps {
-				helped = append(helped, route.Name)
+				helped++
 			}
 		}
 	}
@@ -119,9 +119,9 @@ func (s *Snapshot) countPartitions(route string) (count int) {
 	return count
 }
 
-// answerScale says yes if a node is full, and the work could use more nodes than there are. It also does so if there are
-// helped routes, which wait for what each node has of its own.
-func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool, helped []string) Check {
+// answerScale says yes if a node is full, and the work could use more nodes than there are. It also does so for the
+// helped routes, which wait for connections or memory. Each node has its own.
+func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool, helped int) Check {
 	answer := func(verdict Verdict, detail, advice string) Check {
 		return Check{verdict, checkScale, "", scaleQuestion + detail, advice}
 	}
@@ -141,8 +141,8 @@ func (s *Snapshot) answerScale(in plan.Input, isExplained map[string]bool, helpe
 	switch {
 	case highest >= plan.FullLoad && wanted > active:
 		return answer(VerdictWarn, fmt.Sprintf("yes: %s, and the work could use %d nodes", state, wanted), "add "+wording.Count(wanted-active, "node"))
-	case len(helped) > 0:
-		return answer(VerdictOK, "yes, for "+strings.Join(helped, ", ")+", although "+state, "")
+	case helped > 0:
+		return answer(VerdictOK, "yes, for "+wording.Count(helped, "route")+", although "+state, "")
 	case len(silent) > 0 || busiest == "":
 		return answer(VerdictOK, "unknown: no load is reported by "+cmp.Or(strings.Join(silent, ", "), "any node"), "")
 	case highest < plan.FullLoad:

@@ -19,8 +19,8 @@ type tuning struct {
 	serialStep string
 	// consumers is the value of partitions, or 0 if that key can't be raised without harm.
 	consumers int
-	// readsBatches and writesBatches are true if each batch takes one call. Pages, transactions and parts have their own sizes.
-	readsBatches, writesBatches bool
+	// writesBatches is true if the output gets each batch in one call. Transactions and parts have their own sizes.
+	writesBatches bool
 	// requests limits the calls of the output, and connections those of each stage, by its name.
 	requests    limitKey
 	connections map[string]limitKey
@@ -45,8 +45,6 @@ func newTuning(spec *route.Spec, registry *connectors.Registry) *tuning {
 	}
 
 	t.noteConnections(bottleneck.Input, spec.Input.Config)
-	t.readsBatches = len(t.connections) > 0 // it borrows a connection for each query
-
 	for _, leg := range spec.Outputs() {
 		t.noteConnections(bottleneck.Output, leg.Endpoint.Config)
 	}

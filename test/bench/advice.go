@@ -38,7 +38,7 @@ type slowRoute struct {
 }
 
 var slowRoutes = []slowRoute{
-	{kind: "input", spec: "batch_size: 20, input: {sqlx: {url: DATABASE, table: distant, cursor_column: id}}, output: {http: {url: SERVICE/out}}"},
+	{kind: "input", spec: `batch_size: 64, partitions: 1, input: {sqlx: {url: DATABASE, table: distant}}, output: {"null": {}}`},
 	{kind: "steps", files: 1, spec: "batch_size: 10, concurrency: 1, input: {FILES, steps: [lookup: {from: {http: {url: SERVICE/slow/lookup}}, into: x}]}, output: {http: {url: SERVICE/out}}"},
 	{kind: "output", files: 1, spec: "batch_size: 200, input: {FILES}, output: {http: {url: SERVICE/slow/out, batch_concurrency: 20}}"},
 	{kind: "connection", files: 24, spec: "batch_size: 20, input: {FILES}, " +
@@ -47,9 +47,11 @@ var slowRoutes = []slowRoute{
 	{kind: "limiter", files: 1, spec: "input: {FILES, steps: [limiter: {messages_per_second: 100}]}, output: {http: {url: SERVICE/out}}"},
 }
 
-// In this database, each query of distant and each row of slow take some time.
-const slowDatabase = `CREATE TABLE numbers AS SELECT generate_series(1, 200000) AS id; ALTER TABLE numbers ADD PRIMARY KEY (id);
-	CREATE VIEW distant AS SELECT * FROM numbers WHERE (SELECT pg_sleep(0.2)) IS NOT NULL;
+// In this database, each claim from the queue distant and each row of slow take some time.
+const slowDatabase = `CREATE TABLE distant (id bigint PRIMARY KEY, payload bytea, locked_until timestamptz);
+	INSERT INTO distant SELECT generate_series(1, 150000), '{}';
+	CREATE FUNCTION travel() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.4); RETURN NULL; END $$;
+	CREATE TRIGGER travel AFTER UPDATE ON distant EXECUTE FUNCTION travel();
 	CREATE TABLE slow (id bigint); CREATE SEQUENCE written;
 	CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.02), nextval('written'); RETURN new; END $$;
 	CREATE TRIGGER pause BEFORE INSERT ON slow FOR EACH ROW EXECUTE FUNCTION pause()`
@@ -148,7 +150,7 @@ func (r slowRoute) withAdvice(advice string) (_ slowRoute, summary, command stri
 type adviceTrial struct {
 	node    *fleet.Fleet
 	current slowRoute // zero before the node starts
-	// countWritten asks the output, since the status of a route is seconds old.
+	// countWritten rises with each record. It asks the servers, since the status of a route is seconds old.
 	countWritten func() int64
 }
 
@@ -174,7 +176,7 @@ func newAdviceTrial(servers *program, bin string, slow *slowRoute) (*adviceTrial
 		database = harness.StartPostgres(servers, "fsync=off").URL("postgres")
 		harness.PostgresExec(servers, database, slowDatabase)
 		trial.countWritten = func() int64 {
-			return requests.Load() + harness.PostgresValue[int64](servers, database, "SELECT last_value FROM written")
+			return harness.PostgresValue[int64](servers, database, "SELECT last_value - (SELECT count(*) FROM distant) FROM written")
 		}
 	}
 

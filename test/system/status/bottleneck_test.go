@@ -71,12 +71,12 @@ func TestEachBottleneckIsNamedAndItsAdviceHelps(t *testing.T) {
 		nodeHelps    bool
 	}{
 		"input": {
-			spec: "batch_size: 10, input: {pages: {takes: 100ms}, steps: [slow: {takes: 70ms}]}, output: {pool: {takes: 70ms}}",
-			next: "Raise batch_size of the route from 10 to 40, and run `mqbctl apply FILE`.", old: "size: 10", advised: "size: 40",
+			spec: "batch_size: 10, input: {pages: {takes: 300ms}, steps: [slow: {takes: 120ms}]}, output: {pool: {takes: 120ms}}",
+			next: "Make the system of the input faster", old: "takes: 300ms", advised: "takes: 100ms",
 		},
 		"input of an unknown size": {
 			kind: "input", spec: "batch_size: 10, input: {pages: {takes: 100ms, has_lag: false}}, output: {pool: {}}",
-			next: "Raise batch_size", old: "size: 10", advised: "size: 40",
+			next: "Make the system of the input faster", old: "takes: 100ms", advised: "takes: 25ms",
 		},
 		"steps": {
 			spec: "concurrency: 1, batch_size: 10, input: {pages: {takes: 60ms}, steps: [slow: {takes: 200ms}]}, output: {pool: {takes: 60ms}}",
@@ -88,7 +88,7 @@ func TestEachBottleneckIsNamedAndItsAdviceHelps(t *testing.T) {
 		},
 		"output": {
 			spec: "batch_size: 10, input: {pages: {takes: 70ms}, steps: [slow: {takes: 70ms}]}, output: {pool: {takes: 100ms}}",
-			next: "Raise batch_size of the route from 10 to 40", old: "size: 10", advised: "size: 40",
+			next: "Raise batch_size of the route from 10 to 40, and run `mqbctl apply FILE`.", old: "size: 10", advised: "size: 40",
 		},
 		"output that fills the memory": {
 			kind: "output", memory: 1 << 10, spec: "batch_size: 10, input: {pages: {}}, output: {pool: {takes: 100ms}}",
@@ -105,7 +105,7 @@ func TestEachBottleneckIsNamedAndItsAdviceHelps(t *testing.T) {
 		},
 		"memory": {
 			partitions: 20, memory: 4 << 10, spec: "batch_size: 10, input: {pages: {}}, output: {pool: {takes: 200ms}}", nodeHelps: true,
-			next: "Start n1 with a higher --memory.",
+			next: "start n1 with a higher --memory.",
 		},
 		"limiter": {
 			spec: "batch_size: 10, input: {pages: {}, steps: [limiter: {messages_per_second: 20}]}, output: {pool: {takes: 10ms}}",
@@ -148,7 +148,8 @@ func (w *world) applyAsAdvised(spec, advice string) {
 	w.t.Helper()
 
 	var options catalog.ApplyOptions
-	if strings.Contains(advice, "--position keep") {
+	// The speed of a system is a key of its endpoint here.
+	if strings.Contains(advice, "--position keep") || strings.HasPrefix(advice, "Make the system") {
 		options.Position = catalog.PositionKeep
 	}
 
@@ -169,6 +170,18 @@ func TestAnotherNodeHelpsARouteThatWaitsForConnections(t *testing.T) {
 		w.pass(2 * time.Minute)
 		if after := w.countWrites(); after < before*3/2 {
 			w.t.Errorf("%d records with one node, and %d with two", before, after)
+		}
+	})
+}
+
+// A queue delivers less than a batch at a time, and only its server knows how much waits.
+func TestAMeasuredBacklogShowsThatARouteIsBehind(t *testing.T) {
+	inWorld(t, 1, func(w *world) {
+		w.measureLag = time.Second
+		w.startBacklog("batch_size: 100, input: {pages: {has_lag: false, window: 10}}, output: {pool: {takes: 100ms}}")
+
+		if found := w.bottleneck(); found.Kind != "output" {
+			w.t.Errorf("got %+v", found)
 		}
 	})
 }

@@ -50,6 +50,7 @@ type world struct {
 	budget  *message.Budget // of all nodes; may be nil
 	// measureCPU is that of all nodes. Without it, they report no load.
 	measureCPU func() cluster.CPUUsage
+	measureLag time.Duration
 
 	partitions int
 	records    atomic.Int64 // in each partition
@@ -156,7 +157,7 @@ func (w *world) start(names ...string) {
 		log := slog.New(slog.DiscardHandler)
 		var err error
 		n.Node, err = cluster.NewNode(cluster.Config{Name: name, Cluster: "mqb", Coordinator: n.link, Registry: w.registry(), Log: log,
-			Scope: &connectors.Scope{}, Budget: w.budget, MeasureCPU: w.measureCPU, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
+			Scope: &connectors.Scope{}, Budget: w.budget, MeasureCPU: w.measureCPU, MeasureLag: w.measureLag, LeaseTTL: w.ttl, Now: func() time.Duration { return time.Since(w.began) },
 			NewRunner: func(config actors.Config) (cluster.Runner, error) {
 				runner, err := actors.New(config)
 				n.actors.Store(runner)

@@ -17,8 +17,7 @@ import (
 type pagesConfig struct {
 	Takes  time.Duration `yaml:"takes" default:"0ms"`
 	HasLag bool          `yaml:"has_lag" default:"true"`
-	// MaxConnections has no effect, but makes the input one that runs a query for each batch.
-	MaxConnections int `yaml:"max_connections" default:"10" limits:"connections"`
+	Window int           `yaml:"window" default:"1000"`
 }
 
 // pagesType reads the topic one batch_size at a time.
@@ -52,7 +51,16 @@ func (p pages) Open(ctx context.Context, claim connectors.Claim) (connectors.Rea
 		return nil, err
 	}
 
-	return &pageReader{opened.(*reader), p.config, claim.Spec.BatchSize}, nil
+	return &pageReader{opened.(*reader), p.config, min(claim.Spec.BatchSize, p.config.Window)}, nil
+}
+
+func (p pages) Backlogs(_ context.Context, from []connectors.Committed) (backlogs []connectors.Backlog, _ error) {
+	for _, committed := range from {
+		read, _ := committed.Position.Number()
+		backlogs = append(backlogs, connectors.Backlog{Count: p.w.records.Load() - read})
+	}
+
+	return backlogs, nil
 }
 
 type pageReader struct {
