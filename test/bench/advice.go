@@ -38,7 +38,7 @@ type slowRoute struct {
 }
 
 var slowRoutes = []slowRoute{
-	{kind: "input", spec: `batch_size: 64, partitions: 1, input: {sqlx: {url: DATABASE, table: distant}}, output: {"null": {}}`},
+	{kind: "input", spec: `batch_size: 64, partitions: 1, input: {sqlx: {url: DATABASE, table: distant, delete_after_read: true}}, output: {"null": {}}`},
 	{kind: "steps", files: 1, spec: "batch_size: 10, concurrency: 1, input: {FILES, steps: [lookup: {from: {http: {url: SERVICE/slow/lookup}}, into: x}]}, output: {http: {url: SERVICE/out}}"},
 	{kind: "output", files: 1, spec: "batch_size: 200, input: {FILES}, output: {http: {url: SERVICE/slow/out, batch_concurrency: 20}}"},
 	{kind: "connection", files: 24, spec: "batch_size: 20, input: {FILES}, " +
@@ -111,7 +111,7 @@ func (w *work) followAdvice(ctx context.Context, slow slowRoute) error {
 
 	before, after := spreadOf(rates[0]), spreadOf(rates[1])
 	fmt.Printf("| %s | %.0f%% | %s | %v | %v | %.1f |\n", found.Kind, 100*found.Shares[found.Kind], summary, before, after, after.median/before.median)
-	if after.median < leastGain*before.median {
+	if before.median == 0 || after.median < leastGain*before.median {
 		return fmt.Errorf("want at least %v times the rate", leastGain)
 	}
 

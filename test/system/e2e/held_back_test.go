@@ -33,7 +33,7 @@ func TestARouteThatIsHeldBackSaysSo(t *testing.T) {
 	fleettest.Apply(t, f, fmt.Sprintf("busy: {input: {file: {path: %q}}, output: {http: {url: %s/busy}}}\n"+
 		"paced: {input: {file: {path: %[1]q}}, output: {http: {url: %[2]s/ok}, steps: [limiter: {messages_per_second: 1}]}}", input, service.URL))
 
-	awaitOutput(t, f, "routes", "busy: a quota slows it down", "note: paced: Its limiter holds the route back")
+	awaitOutput(t, f, "routes", "busy: a quota slows it down", "note: paced: The route is behind, and waits for its limiter")
 	awaitOutput(t, f, "doctor", "The output throttles the route", "its limiter holds it back")
 	fleettest.AwaitLog(t, f, "n1", "the service is busy", time.Minute)
 	fleettest.AwaitLog(t, f, "n1", "the limiter holds the route back", time.Minute)
