@@ -76,7 +76,7 @@ func (c *Catalog) Adopt(ctx context.Context, name string, opts AdoptOptions) ([]
 
 		var found []claim
 		for _, cl := range claims {
-			adoption, err := cl.planAdoption(entry, def.Spec, uid, cl.store.Identity())
+			adoption, err := cl.planAdoption(entry, def.Spec, source, uid, cl.store.Identity())
 			if err != nil {
 				return err
 			}
@@ -197,7 +197,7 @@ func (c *Catalog) listClaims(ctx context.Context, store checkpoint.Store, entry 
 
 // planAdoption says why runs cannot resume from the record and how to fix it. It
 // returns nil if they can.
-func (cl claim) planAdoption(entry Entry, spec *route.Spec, uid, store string) (*Adoption, error) {
+func (cl claim) planAdoption(entry Entry, spec *route.Spec, source route.SourceCapabilities, uid, store string) (*Adoption, error) {
 	refuse := func(reason, hint string) (*Adoption, error) {
 		return nil, &Refusal{Route: entry.Name, Reason: fmt.Sprintf("partition %s: %s", cl.Partition, reason), Hint: hint}
 	}
@@ -237,7 +237,7 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, uid, store string) (
 		if cl.Leg != route.LegOut {
 			resumes = "resumes where the route is: it " + remedy.AdoptsRoutePosition + ", unless you have moved the partition back"
 		} else if cl.hasLostPosition() {
-			resumes = describeLateStart(entry, partition)
+			resumes = describeLateStart(entry, source, partition)
 		}
 
 		if rec.SinkState != nil {
@@ -285,8 +285,8 @@ func (cl claim) wentBack() bool {
 }
 
 // describeLateStart says where a partition starts after markLate.
-func describeLateStart(entry Entry, late remedy.Partition) string {
-	source, partition, readsAll := late.Spec.InputCapabilities(), late.ID, " ("+remedy.StartOver(late)+")"
+func describeLateStart(entry Entry, source route.SourceCapabilities, late remedy.Partition) string {
+	partition, readsAll := late.ID, " ("+remedy.StartOver(late)+")"
 	switch since := entry.Route.SinceOf(partition); {
 	case !since.IsZero():
 		return "starts at " + FormatTime(since) + ", the start time of the route" + readsAll

@@ -252,7 +252,7 @@ func TestAdoptSaysWhereAPartitionWithoutAPositionStarts(t *testing.T) {
 		// The record is missing, or as the first claim has left it.
 		for _, exists := range []bool{false, true} {
 			lost := claim{exists: exists, mark: mark, Checkpoint: Checkpoint{Partition: "p", Leg: route.LegOut}}
-			got, err := lost.planAdoption(Entry{Route: test.stored}, test.source, "", mark.Store)
+			got, err := lost.planAdoption(Entry{Route: test.stored}, &route.Spec{Name: "r"}, test.source, "", mark.Store)
 			if err != nil || !strings.HasPrefix(got.Action, test.want) {
 				t.Errorf("%s, exists is %v: %+v, %v", name, exists, got, err)
 			}

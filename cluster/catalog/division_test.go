@@ -66,7 +66,7 @@ func TestNoWayOfChangingARouteKeepsAPositionInAnotherDivision(t *testing.T) {
 		}
 
 		refusal, ok := errors.AsType[*Refusal](results[0].Err)
-		if !ok || !strings.Contains(refusal.Reason, "had 3 shares") || !strings.Contains(refusal.Hint, rereadCost) || strings.Contains(refusal.Hint, "keep") {
+		if !ok || !strings.Contains(refusal.Reason, "had 3 shares") || !strings.Contains(refusal.Hint, "gets twice") || strings.Contains(refusal.Hint, "keep") {
 			t.Errorf("%s: %+v", name, results[0])
 		}
 	}

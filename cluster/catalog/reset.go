@@ -219,11 +219,11 @@ func (c *Catalog) Reset(ctx context.Context, name, partition string) ([]Checkpoi
 }
 
 func (c *Catalog) resetPartition(ctx context.Context, store checkpoint.Store, entry Entry, def definition, all []Checkpoint, partition string) ([]Checkpoint, error) {
-	if moved := (remedy.Partition{Spec: def.Spec, ID: partition}); !moved.RestartsAlone() {
+	if caps := def.sink; caps.Repeat == route.RepeatByName && !caps.MatchesParts || caps.Window != "" {
 		return nil, &Refusal{
 			Route:  entry.Name,
 			Reason: fmt.Sprintf("cannot reset only partition %s: %s detects repeated records by the series of the whole route", partition, def.Spec.Output.Title()),
-			Hint:   remedy.StartOver(moved),
+			Hint:   remedy.StartOver(remedy.Partition{Spec: def.Spec, ID: partition}),
 		}
 	}
 

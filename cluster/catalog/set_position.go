@@ -73,7 +73,7 @@ func (c *Catalog) SetPosition(ctx context.Context, name, partition, value string
 				return checkRereading(moved, old, at) // the other legs skip what they have written
 			}
 
-			return checkPosition(entry, def, moved, old, at)
+			return checkPosition(entry, def, partition, old, at)
 		}
 
 		before = slices.DeleteFunc(before, func(cp Checkpoint) bool { return cp.Leg != route.LegOut })
@@ -211,7 +211,7 @@ func refuseBefore(moved remedy.Partition, reason string, first message.Position)
 
 // checkPosition refuses a position that would write the same records to two parts or
 // batches.
-func checkPosition(entry Entry, def definition, moved remedy.Partition, old checkpoint.Record, at message.Position) error {
+func checkPosition(entry Entry, def definition, partition string, old checkpoint.Record, at message.Position) error {
 	if def.sink.Repeat != route.RepeatByName && def.sink.Window == "" {
 		return nil
 	}
@@ -221,7 +221,7 @@ func checkPosition(entry Entry, def definition, moved remedy.Partition, old chec
 	}
 
 	if last := old.PromisedEnd(); at.Compare(last) < 0 {
-		return refuseBefore(moved, def.Spec.Output.Title()+" detects repeated records by the series of the whole route", last)
+		return refuseBefore(remedy.Partition{Spec: def.Spec, ID: partition}, def.Spec.Output.Title()+" detects repeated records by the series of the whole route", last)
 	}
 
 	return nil

@@ -19,11 +19,11 @@ func TestASetIntoPromisedPartsIsRefused(t *testing.T) {
 	parts := definition{Spec: &route.Spec{}, sink: route.SinkCapabilities{Repeat: route.RepeatByName}}
 	for position, allowed := range map[int64]bool{0: false, 99: false, 100: false, 150: false, 200: true, 300: true} {
 		var refusal *Refusal
-		if err := checkPosition(Entry{}, parts, rec, at(position)); (err == nil) != allowed || err != nil && !errors.As(err, &refusal) {
+		if err := checkPosition(Entry{}, parts, "p0", rec, at(position)); (err == nil) != allowed || err != nil && !errors.As(err, &refusal) {
 			t.Errorf("parts, to %d: %v", position, err)
 		}
 
-		if err := checkPosition(Entry{}, definition{Spec: &route.Spec{}}, rec, at(position)); err != nil {
+		if err := checkPosition(Entry{}, definition{Spec: &route.Spec{}}, "p0", rec, at(position)); err != nil {
 			t.Errorf("rows, to %d: %v", position, err)
 		}
 	}
@@ -56,7 +56,7 @@ func TestAPartitionDoesNotGoBackOverAPromise(t *testing.T) {
 		}
 
 		for position, isRefused := range map[int64]bool{0: intents != nil, 1000: intents != nil, 1100: false} {
-			if err := checkPosition(entry, def, rec, at(position)); errors.As(err, new(*Refusal)) != isRefused {
+			if err := checkPosition(entry, def, "p0", rec, at(position)); errors.As(err, new(*Refusal)) != isRefused {
 				t.Errorf("set to %d with %d promises: %v", position, len(intents), err)
 			}
 		}

@@ -70,7 +70,7 @@ func TestARestoredTableAmongSeveralOutputsGetsItsRowsAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.wantError(2, output, "move the partition back")
+	c.wantError(2, output, "`mqbctl checkpoint set r local/in 3 --data-dir")
 	c.setPosition("3")
 	c.adopt()
 
