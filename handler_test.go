@@ -64,7 +64,7 @@ func TestErrorsOfAHandler(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ words, output, seen, out, dead, problem string }{
 		"a dead letter is the original": {"a1, d1, b1, d2, a2, b2", withDLQ, "a1 d1 b1 d2 a2 b2", "A1 A2", "b1 b2", ""},
-		"a bad record stops the route":  {"d1, a1, b1, a2", "output: collect", "d1 a1 b1", "A1", "", "record 2 (the first is 0): handler h: no good"},
+		"a bad record stops the route":  {"d1, a1, b1, a2", "output: collect", "d1 a1 b1", "A1", "", "record 3, position 3: handler h: no good"},
 		"stop keeps what came before":   {"d1, b1, a1, s1, a2", withDLQ, "d1 b1 a1 s1", "A1", "b1", "handler h: wrong password"},
 		"a retry repeats one message":   {"d1, b1, a1, r1, a2", withDLQ, "d1 b1 a1 r1 r1 r1 r1 r1 a2", "A1 R1 A2", "b1", ""},
 	} {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
@@ -172,7 +173,7 @@ func (r *inputReader) fetch(ctx context.Context) error {
 
 // fill moves unread records into a batch. After an error, the batch has the records before it.
 func (r *inputReader) fill(ctx context.Context, batch *message.Batch) (err error) {
-	positions := &recordPositions{first: r.next, ends: make([]int, 0, min(len(r.unread), r.claim.Spec.BatchSize))}
+	positions := &recordPositions{input: r.plugin.name, first: r.next, ends: make([]int, 0, min(len(r.unread), r.claim.Spec.BatchSize))}
 	for len(r.unread) > 0 && batch.Read < r.claim.Spec.BatchSize && batch.Bytes()+len(positions.tokens) < inputBatchBytes {
 		record := &r.unread[0]
 		if err = r.add(ctx, batch, record); err != nil {
@@ -194,7 +195,7 @@ func (r *inputReader) fill(ctx context.Context, batch *message.Batch) (err error
 
 func (r *inputReader) add(ctx context.Context, batch *message.Batch, record *Record) error {
 	if size := len(record.Position); size == 0 || size > maxPositionBytes {
-		return Stop(fmt.Errorf("%s: its Position has %d bytes, but needs 1 to %d", r.place(), size, maxPositionBytes))
+		return Stop(fmt.Errorf("%s: its Position has %d bytes, but needs 1 to %d", nameInputRecord(r.plugin.name, r.next, nil), size, maxPositionBytes))
 	}
 
 	problem := record.Err
@@ -203,7 +204,7 @@ func (r *inputReader) add(ctx context.Context, batch *message.Batch, record *Rec
 	}
 
 	if problem != nil {
-		if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: r.next, Place: r.place(), Err: r.plugin.site.MaskError(problem), Payload: record.Payload}); err != nil {
+		if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: r.next, Place: nameInputRecord(r.plugin.name, r.next, record.Position), Err: r.plugin.site.MaskError(problem), Payload: record.Payload}); err != nil {
 			return err
 		}
 
@@ -230,8 +231,13 @@ func (r *inputReader) addMetadata(batch *message.Batch, metadata map[string]stri
 	}
 }
 
-func (r *inputReader) place() string {
-	return fmt.Sprintf("%s record %d (the first is 0)", r.plugin.name, r.next)
+// nameInputRecord counts records from 1, and adds the input's own position if that is text.
+func nameInputRecord(input string, ordinal int64, position []byte) string {
+	if len(position) == 0 || !strconv.CanBackquote(string(position)) {
+		return fmt.Sprintf("%s record %d", input, ordinal+1)
+	}
+
+	return fmt.Sprintf("%s record %d, position %.100s", input, ordinal+1, position)
 }
 
 func (r *inputReader) Settle(context.Context, message.Position) error { return nil }
@@ -240,6 +246,7 @@ func (r *inputReader) Close() error                                   { return r
 
 // recordPositions has the positions of the records of one batch.
 type recordPositions struct {
+	input  string
 	first  int64 // ordinal
 	tokens []byte
 	ends   []int // in tokens
@@ -261,3 +268,12 @@ func (p *recordPositions) after(ordinal int64) message.Position {
 
 // After implements message.Positioner.
 func (p *recordPositions) After(m *message.Message) message.Position { return p.after(m.Ordinal) }
+
+// NameRecord implements recordname.Namer.
+func (p *recordPositions) NameRecord(m *message.Message) string {
+	if m.Ordinal < p.first {
+		return nameInputRecord(p.input, m.Ordinal, nil)
+	}
+
+	return nameInputRecord(p.input, m.Ordinal, p.after(m.Ordinal).Token)
+}

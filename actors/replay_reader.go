@@ -63,6 +63,11 @@ func (r *letterReader) Read(ctx context.Context) (*message.Batch, error) {
 // After implements message.Positioner.
 func (*letterReader) After(m *message.Message) message.Position { return numberedPosition(m.Next) }
 
+// NameRecord implements recordname.Namer.
+func (r *letterReader) NameRecord(m *message.Message) string {
+	return "dead letter " + r.letters[m.Ordinal-r.first].Key().String()
+}
+
 // Settle implements connectors.Reader. The round removes its letters at its end.
 func (*letterReader) Settle(context.Context, message.Position) error { return nil }
 

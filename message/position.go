@@ -98,3 +98,17 @@ func (p *joinedPositions) After(m *Message) Position {
 
 	return (*p)[i].After(m)
 }
+
+// NameRecord implements recordname.Namer, whose package imports this one.
+func (p *joinedPositions) NameRecord(m *Message) string {
+	i := len(*p) - 1
+	for i > 0 && (*p)[i].first > m.Ordinal {
+		i--
+	}
+
+	if namer, ok := (*p)[i].Positioner.(interface{ NameRecord(*Message) string }); ok {
+		return namer.NameRecord(m)
+	}
+
+	return ""
+}

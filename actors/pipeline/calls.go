@@ -207,7 +207,7 @@ func (d *directCalls) refuse(ctx context.Context, err error, step Entries, batch
 		case d.run.Claim.Spec.OnError == route.OnErrorDrop:
 			c.dropped.Add(1)
 			trace.Refused(ordinal, tracing.Dropped, "")
-			if err := d.run.out.atEntry(step).rejectRecord(ordinal, batch.Payload(row.Index), row.Err); err != nil {
+			if err := d.run.out.atEntry(step).rejectRecord(batch.Positions, batch.Msg(row.Index), batch.Payload(row.Index), row.Err); err != nil {
 				return err
 			}
 		default:
@@ -286,7 +286,7 @@ func (d *directCalls) deliver(ctx context.Context, branch *Branch, batch *messag
 		return err
 	}
 
-	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, isQueue: d.run.Prompt, entries: branch.Entries,
+	splitter := refuser{Claim: &d.run.Claim, Stats: &d.branchStats, DeadLetters: dlq, caller: c, entries: branch.Entries,
 		trace: c.trace.To(branch.Traced)}
 	parts, err := splitter.split(ctx, branch, batch, d.copies)
 	if err != nil {

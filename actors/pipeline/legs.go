@@ -67,7 +67,7 @@ func newLegsCommitter(r *run) (*legsCommitter, error) {
 func (c *legsCommitter) refuserAt(b *Branch, claim *connectors.Claim, stats *Stats, dlq *DeadLetters) refuser {
 	route := &c.run.out.refuser
 	return refuser{Claim: claim, Stats: stats, DeadLetters: dlq, aside: route.aside, caller: route.caller, ledger: &c.ledger,
-		isQueue: route.isQueue, varies: b.Varies && !c.run.Unpositioned, entries: b.Entries, trace: c.run.Trace.To(b.Traced)}
+		varies: b.Varies && !c.run.Unpositioned, entries: b.Entries, trace: c.run.Trace.To(b.Traced)}
 }
 
 func (c *legsCommitter) openLeg(b *Branch, answers bool) (l *legRun, err error) {

@@ -248,7 +248,7 @@ func (r *run) endCause(ctx context.Context, err error) error {
 
 func (r *run) newOutputRun() *outputRun {
 	out := &outputRun{
-		refuser: refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, isQueue: r.Prompt, varies: r.Varies && !r.Unpositioned, entries: r.DeadLetters.routeEntries(),
+		refuser: refuser{Claim: &r.Claim, Stats: r.Stats, DeadLetters: r.DeadLetters, varies: r.Varies && !r.Unpositioned, entries: r.DeadLetters.routeEntries(),
 			trace: r.Trace.To(r.Traced), takesSmallPortions: r.takesSmallPortions()},
 		WritePolicy: r.WritePolicy, Store: r.Store, FinishOnly: r.FinishOnly, Unpositioned: r.Unpositioned, Varies: r.Varies,
 		drain: r.Drain, markDurable: r.markDurable,

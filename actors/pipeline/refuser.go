@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
@@ -29,8 +30,6 @@ type refuser struct {
 	answer func(replies *message.Batch)
 	// ledger has the counters of the route. It is nil unless this is a part of a composed output.
 	ledger *ledger
-	// isQueue means that the numbers of records start anew in each run.
-	isQueue bool
 	// varies means that a message may look different when it is read again, so the next run might
 	// accept what this one refuses.
 	varies bool
@@ -215,7 +214,7 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 	for _, row := range rows {
 		if r.DeadLetters != nil {
 			*letters = append(*letters, r.copyDeadLetter(batch, row.Index, row.Err, verdict))
-		} else if err := r.rejectRecord(batch.Msg(row.Index).Ordinal, batch.Payload(row.Index), row.Err); err != nil {
+		} else if err := r.rejectRecord(batch.Positions, batch.Msg(row.Index), batch.Payload(row.Index), row.Err); err != nil {
 			err = r.describeBlocker(err, batch, row.Index, row.Err)
 			batch.DropRows(drop)
 			r.Stats.Returned.Add(int64(batch.CutBefore(row.Index - len(drop))))
@@ -231,7 +230,8 @@ func (r *refuser) handleRefused(batch *message.Batch, rows []connectors.RowError
 
 // rejectRecord applies on_error to one record. nil means that it was dropped and counted.
 // A caller that waits for an answer decides itself what to do about its record.
-func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
+func (r *refuser) rejectRecord(positions message.Positioner, msg *message.Message, payload []byte, err error) error {
+	ordinal := msg.Ordinal
 	err = r.hintAtRegistry(err, wire.BeginsWithID(payload))
 	r.trace.Refused(ordinal, tracing.Failed, "")
 	if r.caller != nil {
@@ -245,7 +245,7 @@ func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 
 	stop := r.Claim.Reject(context.Background(), connectors.BadRecord{
 		Ordinal: ordinal,
-		Place:   r.recordPlace(ordinal),
+		Place:   r.recordPlace(positions, msg),
 		Err:     err,
 		Payload: payload,
 	})
@@ -258,13 +258,15 @@ func (r *refuser) rejectRecord(ordinal int64, payload []byte, err error) error {
 	return stop
 }
 
-// recordPlace describes where to find a record, given only its number.
-func (r *refuser) recordPlace(ordinal int64) string {
-	if first, end, _ := message.RunNumbers(r.Claim.Epoch); r.isQueue && first > 0 && first <= ordinal && ordinal < end {
-		return fmt.Sprintf("%s message %d of this run", r.Claim.Partition.ID, ordinal-first+1) // a queue has no numbers
+// recordPlace names a record as its input does. If that has no name for it, an ordinal is not shown as a count,
+// since ordinals may start anywhere and have gaps.
+func (r *refuser) recordPlace(positions message.Positioner, msg *message.Message) string {
+	if name := recordname.Of(positions, msg); name != "" {
+		return name
 	}
 
-	return fmt.Sprintf("%s record %d (the first is 0)", r.Claim.Partition.ID, ordinal)
+	partition := r.Claim.Partition.ID
+	return cmp.Or(recordname.InRun(partition, r.Claim.Epoch, msg.Ordinal), fmt.Sprintf("%s record with the ordinal %d", partition, msg.Ordinal))
 }
 
 // copyDeadLetter makes a dead letter of message i.
@@ -283,7 +285,7 @@ func (r *refuser) countLetter(letter *deadLetter) {
 }
 
 func (r *refuser) newLetter(batch *message.Batch, i int, reason string) deadLetter {
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(batch.Msg(i).Ordinal), cause: reason, entry: r.entries.End,
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(batch.Positions, batch.Msg(i)), cause: reason, entry: r.entries.End,
 		idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	return letter

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -16,7 +17,7 @@ func TestARecordThatStopsTheRouteIsNotCountedAsRefused(t *testing.T) {
 		claim := connectors.Claim{Spec: &route.Spec{}, Reject: func(context.Context, connectors.BadRecord) error { return stop }}
 		r := refuser{Claim: &claim, entries: Entries{Counts: StepCounts{End: new(StepCount)}}}
 
-		err := r.rejectRecord(0, nil, bad)
+		err := r.rejectRecord(nil, &message.Message{Ordinal: 0}, nil, bad)
 		if got := r.entries.Counts.End.Refused.Load(); got != want || !errors.Is(err, stop) {
 			t.Errorf("stop %v: %d refused and error %v, want %d", stop, got, err, want)
 		}

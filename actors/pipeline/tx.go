@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -394,12 +395,16 @@ func (c *txCommitter) acceptsLetters() bool {
 func (c *txCommitter) dropRefused(open *openTxn, rows *connectors.RowsError) bool {
 	drop, covered := rows.Rows, int64(0)
 	for k, row := range drop {
-		mark := open.rows[row.Index]
+		mark, positions := open.rows[row.Index], open.spanOf(row.Index).positions
+		if open.copies != nil {
+			open.copies.Positions = positions // they name the record
+		}
+
 		if errors.Is(row.Err, connectors.ErrCovered) {
 			covered++
 		} else if c.out.DeadLetters != nil {
 			open.deadLetters.add([]deadLetter{c.out.copyDeadLetter(open.copies, int(mark.copy), row.Err, true)})
-		} else if open.stopError = c.out.rejectRecord(mark.ordinal, nil, c.out.hintAtRegistry(row.Err, mark.looksEncoded)); open.stopError != nil {
+		} else if open.stopError = c.out.rejectRecord(positions, &message.Message{Ordinal: mark.ordinal, Next: mark.next}, nil, c.out.hintAtRegistry(row.Err, mark.looksEncoded)); open.stopError != nil {
 			open.stopError = c.out.describeBlocker(open.stopError, open.copies, int(mark.copy), row.Err)
 
 			// Stop before this row and commit everything before it.
@@ -493,17 +498,8 @@ func (c *txCommitter) returnRows(open *openTxn, at int) {
 
 // positionAfter returns the position after a row, made by the batch of the row.
 func (g *openTxn) positionAfter(row int) message.Position {
-	rows := g.spans[0]
-	for _, next := range g.spans[1:] {
-		if next.from > row {
-			break
-		}
-
-		rows = next
-	}
-
 	m := g.rows[row]
-	position := rows.positions.After(&message.Message{Ordinal: m.ordinal, Next: m.next})
+	position := g.spanOf(row).positions.After(&message.Message{Ordinal: m.ordinal, Next: m.next})
 	for _, span := range g.spans {
 		if span.limit != nil && span.limit.Compare(position) < 0 {
 			position = *span.limit
@@ -525,4 +521,9 @@ func (c *txCommitter) returnUncommitted() {
 	}
 
 	c.out.Stats.countReturned(c.uncommitted)
+}
+
+// spanOf returns the batch of a row.
+func (g *openTxn) spanOf(row int) batchRows {
+	return g.spans[sort.Search(len(g.spans), func(i int) bool { return g.spans[i].from > row })-1]
 }

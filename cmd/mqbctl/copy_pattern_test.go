@@ -56,7 +56,7 @@ func TestFilesWithOtherColumnsLoseNoValue(t *testing.T) {
 	}
 
 	wantAsCSV(t, dir+"/all.parquet", "id,size,note\n1,5,\n2,XL,new\n")
-	wantCopyFails(t, dir, `2.csv, record 0: field "note" has no column`, in+"/*.csv", dir+"/all.csv")
+	wantCopyFails(t, dir, `2.csv:2: field "note" has no column`, in+"/*.csv", dir+"/all.csv")
 }
 
 func TestSimilarNamesStayApartInFiles(t *testing.T) {

@@ -208,7 +208,7 @@ func (r *streamReader) nextBatch(ctx context.Context) (*message.Batch, error) {
 		r.shift, r.firstNumber = r.firstNumber-r.head.offset, 0
 	}
 
-	positions := &streamPositions{shift: r.shift, bookmarks: make([]bookmark, 0, 1+len(r.feed.arrived))}
+	positions := &streamPositions{stream: r.config.Queue, shift: r.shift, bookmarks: make([]bookmark, 0, 1+len(r.feed.arrived))}
 	batch.From, batch.Positions = r.end, positions
 	if err := r.fillBatch(ctx, batch, positions); err != nil {
 		batch.Release()
@@ -286,6 +286,7 @@ func (r *streamReader) Close() error {
 
 // streamPositions is the message.Positioner of one batch.
 type streamPositions struct {
+	stream    string
 	shift     int64
 	bookmarks []bookmark // after each record
 }

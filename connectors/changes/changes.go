@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -41,6 +42,7 @@ type Adder struct {
 	claim                    connectors.Claim
 	operation, schema, table string
 	key, old, keyColumns     string
+	lastKeys                 *recordname.Keys // of the last batch
 }
 
 // NewAdder returns an adder. The names of its metadata begin with the prefix, such as
@@ -146,6 +148,7 @@ func (c *Change) op() message.Op {
 // AddMetadata adds the metadata, the key and the description of the last message. Further notes
 // on its columns may follow.
 func (a *Adder) AddMetadata(batch *message.Batch, change Change) {
+	a.noteKey(batch, &change)
 	if change.Description != nil {
 		batch.Describe(change.Description, change.op())
 		for _, column := range change.JSONNulls {

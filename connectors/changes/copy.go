@@ -147,6 +147,10 @@ func (c *Copy) advance() (err error) {
 func (c *Copy) fillBatch(ctx context.Context, batch *message.Batch, positions *RowPositions) error {
 	place := func() string {
 		row := c.Pages.Change()
+		if len(row.Key) > 0 {
+			return nameRow(fmt.Sprintf("%s.%s", row.Schema, row.Table), row.KeyColumns, row.Key)
+		}
+
 		return fmt.Sprintf("%s.%s, the row after %v", row.Schema, row.Table, c.State.Key)
 	}
 

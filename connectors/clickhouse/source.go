@@ -213,7 +213,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 		return nil, err
 	}
 
-	positions := &batchPositions{cursor: r.cursor, first: r.next}
+	positions := &batchPositions{config: r.config, cursor: r.cursor, first: r.next}
 	batch.From, batch.Positions = r.end, positions
 	for len(r.page) > 0 && batch.Read < r.claim.Spec.BatchSize && batch.Bytes() < batchBytes {
 		if err := r.addRow(ctx, batch); err != nil {
@@ -332,8 +332,7 @@ func (r *reader) addRow(ctx context.Context, batch *message.Batch) error {
 	batch.Read++
 	payload, table, err := r.checkRow(row)
 	if err != nil {
-		place := fmt.Sprintf("%s, %s %s", r.config.Table, r.config.CursorColumn, value)
-		if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: r.next, Place: place, Err: err, Payload: row}); err != nil {
+		if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: r.next, Place: nameRow(r.config, value), Err: err, Payload: row}); err != nil {
 			return err
 		}
 
@@ -368,6 +367,7 @@ func (r *reader) checkRow(row []byte) (payload []byte, table *message.Table, err
 
 // batchPositions has the position after each row of a batch.
 type batchPositions struct {
+	config *Config
 	cursor cursor
 	first  int64
 	rows   []rowPosition

@@ -130,6 +130,7 @@ type Reader[Tag any] struct {
 
 	mu        sync.Mutex
 	pending   []Tag           // tags of the unacknowledged messages, starting at number first
+	ids       []string        // the ids of pending
 	messages  []*Message[Tag] // the messages of pending, if there is a holder
 	first     int64
 	settledAt time.Time // of the last acknowledgement
@@ -205,7 +206,7 @@ func (r *Reader[Tag]) Read(ctx context.Context) (*message.Batch, error) {
 		return nil, err
 	}
 
-	batch.From, batch.Positions = positionAt(r.next), r
+	batch.From, batch.Positions = positionAt(r.next), namedPositions[Tag]{r}
 	if err := r.fillBatch(ctx, batch); err != nil {
 		batch.Release()
 		return nil, err
@@ -309,7 +310,7 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 		default:
 			err := r.claim.Reject(ctx, connectors.BadRecord{
 				Ordinal: r.next,
-				Place:   r.claim.Partition.ID,
+				Place:   r.nameMessage(r.next, r.head.Tag, r.head.ID),
 				Err:     cmp.Or(r.head.Err, r.tooLarge(size)),
 				Payload: r.head.Payload,
 			})
@@ -323,7 +324,7 @@ func (r *Reader[Tag]) fillBatch(ctx context.Context, batch *message.Batch) error
 		batch.Read++
 		r.next++
 		r.mu.Lock()
-		r.pending = append(r.pending, r.head.Tag)
+		r.pending, r.ids = append(r.pending, r.head.Tag), append(r.ids, r.head.ID)
 		if r.holder != nil {
 			r.messages = append(r.messages, r.head)
 		}
@@ -436,7 +437,7 @@ func (r *Reader[Tag]) Settle(ctx context.Context, position message.Position) err
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.pending = r.pending[n:]
+	r.pending, r.ids = r.pending[n:], r.ids[n:]
 	if r.holder != nil {
 		clear(r.messages[:n])
 		r.messages = r.messages[n:]

@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -241,7 +242,7 @@ func (r *reader) closeAnswer() {
 // readBatch returns the next records of the answer, or nil if it has none and the position stays. An error follows the batch.
 func (r *reader) readBatch(ctx context.Context) (*message.Batch, error) {
 	var batch *message.Batch
-	places, from := &batchPlaces{first: r.ordinal}, r.at
+	places, from := &batchPlaces{source: r.source, from: r.at, first: r.ordinal}, r.at
 
 	// A quiet stream holds no memory.
 	allocate := func() (err error) {
@@ -326,8 +327,8 @@ func (r *reader) addRecord(ctx context.Context, batch *message.Batch, next recor
 
 	if size, most := int64(len(next.payload)), r.claim.Spec.MaxRecordBytes; size > most {
 		bad := connectors.BadRecord{
-			Ordinal: r.ordinal, Place: fmt.Sprintf("%s record %d", r.listPath(), after.steps), Payload: next.payload,
-			Err: fmt.Errorf("record of %d bytes is larger than max_record_bytes %d", size, most),
+			Ordinal: r.ordinal, Place: cmp.Or(places.nameRecord(len(places.after), after), recordname.InRun(r.claim.Partition.ID, r.claim.Epoch, r.ordinal)),
+			Payload: next.payload, Err: fmt.Errorf("record of %d bytes is larger than max_record_bytes %d", size, most),
 		}
 		if err := r.claim.Reject(ctx, bad); err != nil {
 			return err
@@ -436,8 +437,10 @@ func (r *reader) requestSum(cursor string) uint64 {
 
 // batchPlaces has the place after each record of a batch.
 type batchPlaces struct {
-	first int64
-	after []place
+	source *source
+	from   place // before the first record
+	first  int64
+	after  []place
 }
 
 // After implements message.Positioner.

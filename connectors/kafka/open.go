@@ -93,7 +93,7 @@ func (r *reader) findStart(ctx context.Context) error {
 
 	r.checkTombstones(ctx, from, log)
 	r.topic, r.next, r.epoch = topic.id, from.offset, from.epoch
-	r.place = &positions{topic: topic.id, epoch: from.epoch}
+	r.place = &positions{name: r.name, partition: r.partition, topic: topic.id, epoch: from.epoch}
 	r.placement, r.losses = fmt.Sprintf("%d/%d", r.partition, len(topic.leaders)), faithful.NewLosses(r.claim)
 	r.end.Store(log.end)
 	r.read.Store(from.offset)

@@ -46,8 +46,10 @@ func decodePosition(p message.Position) (position, error) {
 // positions creates the positions for batches with the same leader epoch. Immutable, so
 // batches can share it.
 type positions struct {
-	topic [16]byte
-	epoch int32
+	name      string // of the topic
+	partition int32
+	topic     [16]byte
+	epoch     int32
 }
 
 // After implements message.Positioner.

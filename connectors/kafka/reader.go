@@ -222,7 +222,7 @@ func (r *reader) nextBatch(ctx context.Context) (*message.Batch, error) {
 
 	if epoch != r.epoch {
 		r.epoch = epoch
-		r.place = &positions{topic: r.topic, epoch: epoch}
+		r.place = &positions{name: r.name, partition: r.partition, topic: r.topic, epoch: epoch}
 	}
 
 	r.appendMessages(b, records[from:to])

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -168,6 +169,9 @@ type batchPositions struct {
 	collated []string
 	// versions has position.Version for each mark of a change.
 	versions []int64
+
+	collection string
+	ids        recordname.Keys
 }
 
 func (b *batchPositions) add(next int64, kind bson.Type, value []byte) {

@@ -219,7 +219,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 			return nil, err
 		}
 
-		positions := &batchPositions{before: r.at}
+		positions := &batchPositions{before: r.at, collection: r.coll.Name()}
 		batch.From, batch.Positions = r.end, positions
 		if err := r.fillBatch(ctx, batch, positions); err != nil {
 			batch.Release()
@@ -323,7 +323,7 @@ func (r *reader) fillBatch(ctx context.Context, batch *message.Batch, positions 
 
 func (r *reader) addScanned(ctx context.Context, batch *message.Batch, positions *batchPositions, doc bson.Raw) error {
 	id := doc.Lookup("_id")
-	if err := r.addMessage(ctx, batch, doc, nil, id, "insert", message.OpRead, r.scanned, viewVersion(r.chunk.view)); err != nil {
+	if err := r.addMessage(ctx, batch, positions, doc, nil, id, "insert", message.OpRead, r.scanned, viewVersion(r.chunk.view)); err != nil {
 		return err
 	}
 
@@ -379,7 +379,7 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 		// The document has since been deleted. Its delete event follows.
 		batch.Read++
 		batch.Filtered++
-	} else if err := r.addMessage(ctx, batch, doc, change, key.Lookup("_id"), operation, op, number, r.at.Version); err != nil {
+	} else if err := r.addMessage(ctx, batch, positions, doc, change, key.Lookup("_id"), operation, op, number, r.at.Version); err != nil {
 		return err
 	}
 
@@ -390,12 +390,12 @@ func (r *reader) addChange(ctx context.Context, batch *message.Batch, positions 
 }
 
 // addMessage adds a document to the batch. change is nil in the first pass.
-func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc, change bson.Raw, id bson.RawValue, operation string, op message.Op, number, version int64) error {
+func (r *reader) addMessage(ctx context.Context, batch *message.Batch, positions *batchPositions, doc, change bson.Raw, id bson.RawValue, operation string, op message.Op, number, version int64) error {
 	batch.Read++
 	if size := int64(len(doc)); size > r.claim.Spec.MaxRecordBytes {
 		err := r.claim.Reject(ctx, connectors.BadRecord{
 			Ordinal: number,
-			Place:   fmt.Sprintf("%s, _id %s", r.coll.Name(), id),
+			Place:   nameDocument(r.coll.Name(), string(idText(id))),
 			Err:     fmt.Errorf("document of %d bytes is larger than max_record_bytes %d", size, r.claim.Spec.MaxRecordBytes),
 			Payload: appendJSON(nil, bson.RawValue{Type: bson.TypeEmbeddedDocument, Value: doc}),
 		})
@@ -413,7 +413,9 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, doc, chan
 	}
 
 	batch.AddText("mongodb.operation", operation)
-	batch.AddMeta(metaDocumentID, idText(id))
+	text := idText(id)
+	batch.AddMeta(metaDocumentID, text)
+	positions.ids.Add(number, text)
 	changes.AddVersion(batch, version)
 	if r.source.config.SourceMetadata {
 		r.addSourceMetadata(batch, change, id, version)

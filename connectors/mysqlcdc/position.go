@@ -135,7 +135,10 @@ type batchPositions struct {
 type transactionPart struct {
 	index     int
 	isHalfway bool
+	gtid      string
 }
+
+func (t transactionPart) String() string { return "transaction " + t.gtid }
 
 // batchTransaction is a transaction since the start of a batch. It may have no changes for us.
 type batchTransaction struct {

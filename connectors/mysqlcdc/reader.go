@@ -350,7 +350,7 @@ func (r *reader) addMessage(ctx context.Context, batch *message.Batch, operation
 	r.advanceMark()
 	r.positions.transactions[len(r.positions.transactions)-1].mark = r.next.mark
 	r.next.inside, r.next.changes, r.next.isHalfway, r.next.number = r.transaction.text, r.transaction.changes+1, half == cdc.OldHalf, number+1
-	r.positions.Add(transactionPart{len(r.positions.transactions) - 1, r.next.isHalfway}, number, r.transaction.changes)
+	r.positions.Add(transactionPart{len(r.positions.transactions) - 1, r.next.isHalfway, r.transaction.text}, number, r.transaction.changes)
 	r.transaction.changes = cdc.Completed(r.next.changes, r.next.isHalfway)
 
 	return true, nil

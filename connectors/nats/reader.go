@@ -178,7 +178,7 @@ func addMetadata(batch *message.Batch, header nats.Header) {
 func (r *reader) rejectHead(ctx context.Context, err error) error {
 	return r.claim.Reject(ctx, connectors.BadRecord{
 		Ordinal: r.head.end - 1,
-		Place:   fmt.Sprintf("%s@%d", r.claim.Partition.ID, r.head.end-1),
+		Place:   r.nameRecord(r.head.end - 1),
 		Err:     err,
 		Payload: r.head.data,
 	})

@@ -46,7 +46,7 @@ func (r *reader) resumedObject(t token) *openObject {
 	return &openObject{
 		Object:    blob.Object{Key: t.Key},
 		name:      r.source.selection.urlOf(t.Key),
-		positions: &objectPositions{token: t, first: r.number - t.Record},
+		positions: &objectPositions{token: t, first: r.number - t.Record, name: r.source.selection.urlOf(t.Key)},
 		identity:  r.claim.Identity() + message.Identity("/"+hex.EncodeToString(content[:])),
 		place:     records.ObjectPlace{Offset: t.Offset, Record: t.Record},
 	}

@@ -127,6 +127,7 @@ func parsePosition(position message.Position) (t token, p progress, number int64
 type objectPositions struct {
 	token token // with Key and Version
 	first int64 // the number of the object's first record
+	name  string
 }
 
 // After implements message.Positioner.

@@ -105,6 +105,8 @@ type transactionPart struct {
 	isHalfway bool
 }
 
+func (t transactionPart) String() string { return "the transaction at " + t.lsn.String() }
+
 // batchPositions makes the positions of a batch.
 type batchPositions = changes.Positions[transactionPart]
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -225,4 +226,9 @@ func (r *reader) Close() error {
 	}
 
 	return errors.Join(errs...)
+}
+
+// NameRecord implements recordname.Namer.
+func (p *positions) NameRecord(m *message.Message) string {
+	return recordname.Shifted(p.inner, m, p.phase.firstNumber())
 }

@@ -27,11 +27,13 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -359,6 +361,7 @@ func (n *run) checkBatch(batch *message.Batch) {
 			n.rig.Errorf("record %d has the ordinal %d", n.next, last)
 		}
 
+		n.checkName(batch, i)
 		position := batch.PositionAfter(i)
 		if position.Compare(previous) <= 0 {
 			n.rig.Errorf("position %q after record %d does not rise from %q (invariant 3)", position.Sort, n.next, previous.Sort)
@@ -370,6 +373,22 @@ func (n *run) checkBatch(batch *message.Batch) {
 
 	if batch.Len() > 0 && batch.PositionAfter(batch.Len()-1).Compare(batch.End) != 0 {
 		n.rig.Error("the position after the last message is not the batch's end")
+	}
+}
+
+// checkName checks that an error would not show a number that only mqb knows.
+func (n *run) checkName(batch *message.Batch, i int) {
+	n.rig.Helper()
+	ordinal := batch.Msg(i).Ordinal
+	isOfRun := recordname.InRun("", n.claim.Epoch, ordinal) != ""
+
+	switch name := recordname.Of(batch.Positions, batch.Msg(i)); {
+	case isOfRun && (strings.Contains(name, strconv.FormatInt(ordinal, 10)) || strings.Contains(name, strconv.FormatInt(ordinal+1, 10))):
+		n.rig.Errorf("record %d is named by its ordinal: %s", n.next, name)
+	case name == "" && !isOfRun:
+		if _, isNamer := batch.Positions.(recordname.Namer); isNamer {
+			n.rig.Errorf("record %d has no name", n.next)
+		}
 	}
 }
 

@@ -227,6 +227,11 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 // After implements message.Positioner.
 func (r *reader) After(msg *message.Message) message.Position { return newPosition(msg.Next) }
 
+// NameRecord implements recordname.Namer.
+func (*reader) NameRecord(msg *message.Message) string {
+	return fmt.Sprint("static message ", msg.Ordinal+1)
+}
+
 func newPosition(n int64) message.Position { return message.Position{Sort: message.SortKey(n)} }
 
 // Settle does nothing, since there is nothing to free.

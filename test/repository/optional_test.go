@@ -26,6 +26,7 @@ var otherInterfaces = []string{
 	"growth.Metered",                                                                   // only the built-in steps can stop inside a batch
 	"catalog.divider",                                                                  // only files and buckets are divided by their settings
 	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
+	"changes.unkeyedNamer", "delivery.deliveryNamer", // only the built-in inputs name their records
 	"idle.Keeper",        // only files can be deleted under a sleeping partition
 	"parts.managedPlace", // only the built-in places have an index
 	"throttle.Pacer",     // only the limiter sets a pace

@@ -98,6 +98,8 @@ func ParsePosition(p message.Position) (Position, error) {
 type positioner struct {
 	file, tail string
 	sum        Checksum
+	path       string
+	lines      *lineFinder // may be nil
 }
 
 func (p positioner) After(m *message.Message) message.Position {

@@ -84,6 +84,7 @@ type Reader struct {
 
 	findings   format.Findings
 	valueLines *format.ValueLines // nil until an error needs it
+	lines      *lineFinder        // nil until the first batch
 	assumed    assumptions        // shared by the objects of a run; nil for files
 	head       fileHead
 	ahead      aheadState
@@ -433,7 +434,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 	end := r.position
 	end.AtEnd = end.AtEnd || r.endsWithBlankLines()
 	from.File, end.File, end.Sum = r.head.text, r.head.text, r.sum
-	b.From, b.End, b.Positions = from.Encode(), end.Encode(), positioner{file: r.head.text, sum: r.sum}
+	b.From, b.End, b.Positions = from.Encode(), end.Encode(), positioner{file: r.head.text, sum: r.sum, path: r.path, lines: r.lineFinder(from.Record)}
 
 	if r.filtersBlank {
 		// Blank lines keep their numbers, so that a change of the route doesn't renumber other records.

@@ -166,7 +166,7 @@ func (r *TypedReader) readBatch(ctx context.Context) (*message.Batch, error) {
 
 	batch.From = r.position.Encode()
 	r.position.Offset, r.position.Record, r.position.AtEnd = r.decoder.place.Offset, r.decoder.place.Record, r.decoder.isAtEnd()
-	batch.End, batch.Positions = r.position.Encode(), positioner{file: r.position.File, tail: r.position.Tail}
+	batch.End, batch.Positions = r.position.Encode(), positioner{file: r.position.File, tail: r.position.Tail, path: r.path}
 	r.lag.Store(r.decoder.size - r.position.Offset)
 
 	return batch, nil

@@ -61,7 +61,7 @@ func TestACopyFromRedisContinuesAfterABadRecord(t *testing.T) {
 
 	from, out := stream+"&read_from_start=true&redelivery_timeout_ms=0", filepath.Join(dir, "out.csv")
 	printed, err := runWith(t.Context(), nil, filepath.Join(fleettest.Build(t, ""), "mqbctl"), "copy", from, out, "--drain", "--data-dir", filepath.Join(dir, "state"))
-	if err == nil || !strings.Contains(fmt.Sprintf("%s %v", printed, err), "message 2 of this run") {
+	if err == nil || !strings.Contains(fmt.Sprintf("%s %v", printed, err), "continued@") {
 		t.Errorf("%v: %s", err, printed)
 	}
 

@@ -118,7 +118,7 @@ func (w *Appender) Write(ctx context.Context, b *message.Batch, i, j int) error 
 
 	hook.At("append.written")
 	if refused != nil {
-		return w.nameInputFiles(refused, b)
+		return refused
 	}
 
 	return nil

@@ -128,7 +128,7 @@ func (w *TypedWriter) Write(ctx context.Context, batch *message.Batch, i, j int)
 		}
 
 		defer hook.At("append.written")
-		return w.nameInputFiles(w.spool.Write(batch, i, j), batch)
+		return w.spool.Write(batch, i, j)
 	})
 }
 

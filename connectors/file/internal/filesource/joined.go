@@ -78,16 +78,6 @@ func (p *joinedPositioner) After(m *message.Message) message.Position {
 	return p.file.at(p.inner.After(&original))
 }
 
-// PlaceOf says where message i of a joined partition comes from, or returns "".
-func PlaceOf(batch *message.Batch, i int) string {
-	var at joinedPosition
-	if batch.Positions == nil || json.Unmarshal(batch.Positions.After(batch.Msg(i)).Token, &at) != nil || at.Path == "" {
-		return ""
-	}
-
-	return fmt.Sprintf("%s, record %d", at.Path, batch.Msg(i).Ordinal-at.First)
-}
-
 type joinedFile struct {
 	partition     connectors.Partition
 	path, earlier string

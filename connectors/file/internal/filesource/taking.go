@@ -420,7 +420,7 @@ func (r *takingReader) adopt(batch *message.Batch) error {
 
 	end.Base, end.Seal = r.at.Base, r.file.seal.String()
 	from.Base, from.Seal, from.AtEnd = end.Base, end.Seal, false
-	batch.From, batch.End, batch.Positions = from.Encode(), end.Encode(), &takenPositioner{end}
+	batch.From, batch.End, batch.Positions = from.Encode(), end.Encode(), &takenPositioner{end, batch.Positions}
 	r.at, r.hasPosition, r.hasSaidEnd, r.file.isNamed = end, true, end.AtEnd, true
 
 	for i := range batch.Len() {
@@ -431,7 +431,10 @@ func (r *takingReader) adopt(batch *message.Batch) error {
 }
 
 // takenPositioner is the message.Positioner of a batch with this end.
-type takenPositioner struct{ end records.Position }
+type takenPositioner struct {
+	end   records.Position
+	inner message.Positioner // of the file
+}
 
 func (p *takenPositioner) After(m *message.Message) message.Position {
 	at := p.end

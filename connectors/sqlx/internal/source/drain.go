@@ -177,6 +177,7 @@ func (s *drainSource) Open(ctx context.Context, claim connectors.Claim) (connect
 
 // sentRows are the rows of one batch. They don't change once the batch is read.
 type sentRows struct {
+	rowNamer
 	first int64 // the number of the first row
 	// token has the names of the place's columns, and then the place of each row. Each text ends with a zero.
 	token []byte
@@ -189,7 +190,7 @@ type sentRows struct {
 
 func newSentRows(columns []string, first int64, capacity int) *sentRows {
 	token := []byte("sent " + strings.Join(columns, ", ") + "\x00")
-	return &sentRows{first: first, token: token, starts: append(make([]int, 0, capacity+1), len(token))}
+	return &sentRows{rowNamer: rowNamer{columns: columns}, first: first, token: token, starts: append(make([]int, 0, capacity+1), len(token))}
 }
 
 func (s *sentRows) count() int { return len(s.starts) - 1 }
@@ -418,7 +419,7 @@ func (r *drainReader) warnOfNulls(ctx context.Context) (err error) {
 // fillBatch moves the rows of the query into the batch, and ends the query.
 func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err error) {
 	sent, identity := newSentRows(r.table.placeColumns(), r.next, r.limit), r.claim.Identity()
-	sent.isUnlisted = r.hasSeveralOutputs
+	sent.table, sent.isUnlisted = r.source.rows.cfg.Table, r.hasSeveralOutputs
 	for hasRow := true; hasRow && batch.Bytes() < readBytes && len(sent.token) < maxSentBytes; {
 		start := len(batch.Arena)
 		var badRow error
@@ -441,10 +442,9 @@ func (r *drainReader) fillBatch(ctx context.Context, batch *message.Batch) (err 
 		}
 
 		if badRow != nil {
-			payload, config := batch.Arena[start:], r.source.rows.cfg
+			payload := batch.Arena[start:]
 			batch.Arena = batch.Arena[:start]
-			where := fmt.Sprintf("%s, %s = %s", config.Table, config.OrderColumn, firstText(place))
-			if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: number, Place: where, Payload: payload, Err: badRow}); err != nil {
+			if err := r.claim.Reject(ctx, connectors.BadRecord{Ordinal: number, Place: sent.nameRow(place), Payload: payload, Err: badRow}); err != nil {
 				return err
 			}
 

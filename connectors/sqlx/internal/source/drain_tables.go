@@ -23,8 +23,6 @@ type drainTable interface {
 	cursorTable
 	// checkDrainable checks that a place names one row forever, and that the user may delete it.
 	checkDrainable(ctx context.Context) error
-	// placeColumns returns the columns of a place, as SQL.
-	placeColumns() []string
 	// queryOldest starts to read the first rows in the order of the column, and moves to the first one.
 	queryOldest(ctx context.Context, limit int) (hasRow bool, err error)
 	// skipRest ends the query.

@@ -155,7 +155,7 @@ func (r *queryReader) fillBatch(ctx context.Context, batch *message.Batch) {
 		}
 
 		if badRow != nil {
-			bad := connectors.BadRecord{Ordinal: ordinal, Place: fmt.Sprintf("row %d of the query", ordinal+1), Payload: row, Err: badRow}
+			bad := connectors.BadRecord{Ordinal: ordinal, Place: nameResultRow(ordinal), Payload: row, Err: badRow}
 			if r.ended = r.claim.Reject(ctx, bad); r.ended != nil {
 				return
 			}

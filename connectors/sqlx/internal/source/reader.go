@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/recordname"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -30,6 +30,8 @@ type cursorTable interface {
 	sampledTable
 	// restrict limits lastValue and the queries to a range.
 	restrict(keys keyRange) error
+	// placeColumns returns the columns of a place, as SQL.
+	placeColumns() []string
 	// rowsTable describes the columns.
 	rowsTable() *message.Table
 	// identity changes when the table is created again. "" means that this is unknown.
@@ -107,19 +109,13 @@ func (s *source) CountsRows(_, end message.Position) bool {
 
 // tablePositions makes the positions of a batch.
 type tablePositions struct {
+	rowNamer
 	number []int64 // of each row
 	places []byte  // of all rows
 	ends   []int   // of each row's part of places
 }
 
-func (p *tablePositions) placeOf(i int) rowPlace {
-	from := 0
-	if i > 0 {
-		from = p.ends[i-1]
-	}
-
-	return strings.Split(string(p.places[from:p.ends[i]-1]), "\x00")
-}
+func (p *tablePositions) placeOf(i int) rowPlace { return recordname.Split(p.places, p.ends, i) }
 
 // After implements message.Positioner.
 func (p *tablePositions) After(m *message.Message) message.Position {
@@ -345,7 +341,7 @@ func (r *cursorReader) awaitRows(ctx context.Context) error {
 // fillBatch moves rows into the batch until it is full or the query ends.
 func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) error {
 	defer context.AfterFunc(ctx, r.table.interrupt)()
-	positions := &tablePositions{}
+	positions := &tablePositions{rowNamer: rowNamer{r.cfg.Table, r.table.placeColumns()}}
 	batch.Positions = positions
 	identity, hasIDs := r.claim.Identity(), false
 	for r.held && batch.Read < r.batchRows && batch.Bytes() < readBytes {
@@ -373,7 +369,7 @@ func (r *cursorReader) fillBatch(ctx context.Context, batch *message.Batch) erro
 			payload := batch.Arena[start:]
 			batch.Arena = batch.Arena[:start]
 			if err := r.claim.Reject(ctx, connectors.BadRecord{
-				Ordinal: r.number, Place: fmt.Sprintf("%s, %s = %s", r.cfg.Table, r.cfg.CursorColumn, firstText(places[placeStart:])), Payload: payload,
+				Ordinal: r.number, Place: positions.nameRow(places[placeStart:]), Payload: payload,
 				Err: badRow,
 			}); err != nil {
 				return err
