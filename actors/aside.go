@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -101,15 +103,25 @@ func (a *attempt) reportBlocker(ctx context.Context, rt *runtime, stop error) {
 	}
 }
 
-// badRecordHint says what to do about a record that stops a route.
-func (a *attempt) badRecordHint(spec *route.Spec) string {
-	const byRule = "send bad records to a dlq, or skip them with on_error: drop"
-	switch {
-	case !a.node.cfg.HasAPI:
-		return byRule + "; in a copy, --dlq FILE or --on-error drop"
-	case a.sourceCapabilities(spec).Resume == route.ResumeNever:
-		return byRule
+// copyName matches the name that mqbctl copy gives its route.
+var copyName = regexp.MustCompile(`^copy-[0-9a-f]{12}$`)
+
+// badRecordHint says what to do about a record that stops a route. It quotes nothing of the record.
+func (a *attempt) badRecordHint(spec *route.Spec, reason error) string {
+	stop := remedy.Stop{Route: a.route.Name, IsTransient: a.sourceCapabilities(spec).Resume == route.ResumeNever}
+	stop.IsLoad = slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool { return leg.Endpoint.SinkCapabilities().Load })
+	if !a.node.cfg.HasAPI {
+		if stop.Runner = remedy.InProcess; copyName.MatchString(stop.Route) {
+			stop.Runner = remedy.InCopy
+		}
 	}
 
-	return "run mqbctl dlq set-aside " + a.route.Name + ", " + byRule
+	switch cause.CulpritOf(reason) {
+	case cause.RowOrder:
+		return remedy.ParentMissing(stop)
+	case cause.Setup:
+		return remedy.SetupRefusesRecord(stop)
+	default:
+		return remedy.RecordRefused(stop)
+	}
 }

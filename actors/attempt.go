@@ -639,8 +639,9 @@ func (a *attempt) newRejecter(spec *route.Spec) func(context.Context, connectors
 	return func(_ context.Context, bad connectors.BadRecord) error {
 		if spec.OnError != route.OnErrorDrop {
 			place, _, _ := strings.Cut(bad.Place, ", ")
-			refused := cause.Mark(fmt.Errorf("%s: %w", bad.Place, bad.Err), cause.Cause{Kind: cause.BadRecord, Place: place})
-			return &connectors.Error{Class: connectors.ClassData, Err: refused, Hint: a.badRecordHint(spec)}
+			hint := a.badRecordHint(spec, bad.Err)
+			refused := cause.Mark(fmt.Errorf("%s: %w", bad.Place, bad.Err), cause.Cause{Kind: cause.BadRecord, Place: place, Hint: hint})
+			return &connectors.Error{Class: connectors.ClassData, Err: refused, Hint: hint}
 		}
 
 		mu.Lock()
@@ -648,6 +649,7 @@ func (a *attempt) newRejecter(spec *route.Spec) func(context.Context, connectors
 		n := dropped
 		mu.Unlock()
 		if n&(n-1) == 0 {
+			//advice:none it reports what has happened
 			a.log.Warn("record dropped by on_error: drop", "place", bad.Place, "error", bad.Err, "dropped_by_this_run", n)
 		}
 

@@ -50,7 +50,7 @@ func (r *letterReader) Read(ctx context.Context) (*message.Batch, error) {
 
 		if err := r.restorer.Restore(batch, l, r.next); err != nil {
 			batch.Release()
-			return nil, connectors.Permanent(fmt.Errorf("dead letter %s: %w", l.Key(), err), "purge it")
+			return nil, connectors.Permanent(fmt.Errorf("dead letter %s: %w", l.Key(), err), "repair it in the dlq")
 		}
 
 		letter.NoteOrigin(batch, l)

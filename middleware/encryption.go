@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/message"
@@ -178,7 +179,7 @@ func (m *encryption) decrypt(dst, src []byte, b *message.Batch, i int) ([]byte, 
 	}
 
 	if envelope.Version() != m.version {
-		return dst, errors.New("the payload was encrypted with another authenticate_metadata")
+		return dst, cause.Blame(cause.Setup, errors.New("the payload was encrypted with another authenticate_metadata"))
 	}
 
 	out, err := m.opener.Open(dst, envelope, m.authenticated(b, i, envelope.Head))
@@ -186,7 +187,11 @@ func (m *encryption) decrypt(dst, src []byte, b *message.Batch, i int) ([]byte, 
 		err = fmt.Errorf("the key %q is wrong, or the message was changed", envelope.KeyID())
 	}
 
-	return out, err
+	if err != nil {
+		return out, cause.Blame(cause.Setup, err)
+	}
+
+	return out, nil
 }
 
 func (*encryption) Close() error { return nil }

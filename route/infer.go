@@ -440,7 +440,7 @@ func (j *legJudge) checkLoad() {
 	}
 
 	if j.output.DeadLetters() != nil {
-		refuse("writes all records or none, so it has no use for a dlq", "remove the dlq, or leave bad records out with on_error: drop")
+		refuse("writes all records or none, so it has no use for a dlq", "remove the dlq")
 	}
 
 	j.addReason("When do readers see the rows?", "all at once", "at the end of the input; after a crash, the load starts again and nothing of it was visible")

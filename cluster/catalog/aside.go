@@ -185,7 +185,7 @@ func (c *Catalog) confirmBlocker(ctx context.Context, entry Entry, id string) (o
 	if count, err := store.Count(ctx); err != nil {
 		return order, err
 	} else if count >= aside.MaxLetters {
-		return order, &Refusal{name, fmt.Sprintf("%d records are set aside, and the cluster keeps no more", count), "replay or purge them with mqbctl dlq, or add a dlq to the route"}
+		return order, &Refusal{name, fmt.Sprintf("%d records are set aside, and the cluster keeps no more", count), "replay them with mqbctl dlq replay " + name + ", or add a dlq to the route"}
 	}
 
 	if order.Partition, err = store.FindBlocker(ctx, entry.Route.UID, id); err != nil {

@@ -88,6 +88,7 @@ func Open(cfg Config) (q *Queue, err error) {
 		return nil, errors.New(strings.Join(q.notes, "; "))
 	}
 
+	//advice:none it says where letters come from, and names no record
 	return nil, fmt.Errorf("route %s has no dlq (add the middleware dlq to its output; in a cluster, mqbctl dlq set-aside takes a record that blocks it)", cfg.Spec.Name)
 }
 

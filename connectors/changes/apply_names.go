@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -96,7 +97,7 @@ func NoColumnErrorFrom(source *message.Table, fields, columns []string) error {
 		}
 	}
 
-	return fmt.Errorf("no field has a column: the record has %s, and the table has %s (%s)", listNames(fields), listNames(columns), hint)
+	return cause.Blame(cause.Setup, fmt.Errorf("no field has a column: the record has %s, and the table has %s (%s)", listNames(fields), listNames(columns), hint))
 }
 
 // listNames quotes the first names of a list.

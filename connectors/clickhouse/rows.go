@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -375,7 +376,8 @@ func (e *rowEncoder) dropFields(fields []fieldRoute, matched int) error {
 		}
 
 		if e.writer.config.OnMismatch == "fail" {
-			return cause.InField(to.name, fmt.Errorf("field %q has no column in table %s (add the column, or drop such fields with on_mismatch: warn)", to.name, e.writer.config.Table))
+			err := fmt.Errorf("field %q has no column in table %s (%s)", to.name, e.writer.config.Table, remedy.ColumnMissing(""))
+			return cause.Blame(cause.Setup, cause.InField(to.name, err))
 		}
 
 		if to.dropped == nil {

@@ -479,9 +479,9 @@ func (e *csvEncoder) dropField(name, v []byte) error {
 	case e.inColumn, e.emptyObject(v):
 		return nil
 	case e.strict && len(e.configured) == 0: // csv.columns leaves out other fields on purpose
-		return cause.InField(string(name), fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name))
+		return cause.Blame(cause.Setup, cause.InField(string(name), fmt.Errorf("field %q has no column in the file (csv.on_mismatch: fail)", name)))
 	case e.keepsFields && len(e.configured) == 0:
-		return cause.InField(string(name), fmt.Errorf("field %q has no column in the file (move the file away and set csv.columns, or use format: normal)", name))
+		return cause.Blame(cause.Setup, cause.InField(string(name), fmt.Errorf("field %q has no column in the file (move the file away and set csv.columns, or use format: normal)", name)))
 	}
 
 	dropped := e.dropCounters[string(name)]

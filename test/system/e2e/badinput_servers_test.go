@@ -77,7 +77,7 @@ func TestValuesThatDoNotFitTheirColumnAreNamed(t *testing.T) {
 			t.Errorf("%s: exit %d, want 1", c.record, code)
 		}
 
-		expectWords(t, text, append(c.words, "orders", "in.jsonl", "send bad records to a dlq")...)
+		expectWords(t, text, append(c.words, "orders", "in.jsonl", "which keeps each bad record")...)
 	}
 }
 

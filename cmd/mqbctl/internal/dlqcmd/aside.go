@@ -80,6 +80,7 @@ func (d *dlqCommands) showBlocking(ctx context.Context, route blockedRoute) erro
 }
 
 func (r blockedRoute) confirmation(found dlq.Blocking) string {
+	//advice:none it repeats the command that has shown the record and the cost
 	return fmt.Sprintf("mqbctl dlq set-aside %s --id %s", r.name, found.Record.ID)
 }
 
@@ -130,7 +131,7 @@ func (d *dlqCommands) confirmedID(ctx context.Context, route blockedRoute) (stri
 	}
 
 	// The node refuses a record with an obstacle, and says what to do instead.
-	if d.writeBlocking(d.Err, found); found.Obstacle == "" && !d.Confirm("Set this record aside? Later records will overtake it.") {
+	if d.writeBlocking(d.Err, found); found.Obstacle == "" && !d.Confirm("Set this record aside? That keeps 1 record as a dead letter, and later records overtake it.") {
 		return "", &api.Error{Message: "not confirmed: nothing was changed", Code: api.CodeRefused, Hint: "answer yes, or run " + route.confirmation(found)}
 	}
 

@@ -203,7 +203,8 @@ func (d *dlqCommands) purgeCommand() *cobra.Command {
 
 			d.Warn(listing.Notes)
 			if !yes && listing.Letters > 0 {
-				if writeListing(d.Err, listing); !d.Confirm("Remove " + countLetters(listing.Letters) + "? This cannot be undone.") {
+				cost := "That deletes " + wording.Count(listing.Letters, "record") + ", and cannot be undone."
+				if writeListing(d.Err, listing); !d.Confirm("Remove " + countLetters(listing.Letters) + "? " + cost) {
 					return cli.NotConfirmed()
 				}
 			}

@@ -13,7 +13,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -164,7 +166,8 @@ func (e *objectEncoder) checkFields(payload []byte) error {
 	}
 
 	if e.unmatched != nil {
-		return fmt.Errorf("field %s has no column in table %s (add the column, set on_schema_change: evolve or extra_column, or drop such fields with on_mismatch: warn)", e.unmatched, target.Table.Name)
+		hint := remedy.ColumnMissing(", or set on_schema_change: evolve or extra_column")
+		return cause.Blame(cause.Setup, fmt.Errorf("field %s has no column in table %s (%s)", e.unmatched, target.Table.Name, hint))
 	}
 
 	if k := e.missingKey(payload); k >= 0 {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
@@ -15,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/sqlite"
 )
 
 const savepoint = "SAVEPOINT mqb"
@@ -117,7 +120,7 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 		}
 
 		restoreDisplaced()
-		refusal = w.nameField(output.WithDetail(err))
+		refusal = explainRefusal(w.nameField(output.WithDetail(err)))
 		_, err = w.pg.Exec(ctx, "ROLLBACK TO mqb; RELEASE mqb").ReadAll()
 		return refusal, err
 	}
@@ -193,10 +196,19 @@ func (w *literalWriter) isRefusal(err error) bool {
 // zeroDate matches MySQL's refusal of a date without a month or a day.
 var zeroDate = regexp.MustCompile(`value: '\d{4}-(00|\d\d-00)`)
 
-// explainRefusal adds the setting to the refusal of a row, if the server doesn't name it.
+// explainRefusal adds the setting to the refusal of a row if the server doesn't name it, and blames the output
+// for what the row can't help.
 func explainRefusal(err error) error {
-	if mysql.Code(err) == 1292 && zeroDate.MatchString(err.Error()) {
+	const sqliteForeignKey, noPartition = 787, 1526
+	pg, isPostgres := errors.AsType[*pgconn.PgError](err)
+
+	switch code := mysql.Code(err); {
+	case code == 1292 && zeroDate.MatchString(err.Error()):
 		return fmt.Errorf("%w (remove NO_ZERO_DATE and NO_ZERO_IN_DATE from the server's sql_mode, or change the value with transform)", err)
+	case postgres.Code(err) == postgres.CodeForeignKey, sqlite.Code(err) == sqliteForeignKey, code == 1216, code == 1217, code == 1451, code == 1452:
+		return cause.Blame(cause.RowOrder, err)
+	case code == noPartition, isPostgres && pg.Routine == "ExecFindPartition":
+		return cause.Blame(cause.Setup, fmt.Errorf("%w (create the partition)", err))
 	}
 
 	return err

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	"github.com/mqbridge/mqb/connectors/tx"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -200,7 +200,7 @@ func (s *tableSet) refuse(txn *tx.Txn, bad []connectors.RowError) error {
 	for _, failure := range bad {
 		row, hint := s.rows[failure.Index], ""
 		source := txn.Messages().Row(row.message())
-		if source.Op == message.OpRead && source.Table != nil && strings.Contains(strings.ToLower(failure.Err.Error()), "foreign key") {
+		if source.Op == message.OpRead && source.Table != nil && cause.CulpritOf(failure.Err) == cause.RowOrder {
 			hint = " (a copy may read children before their parents: add the foreign key after the copy, or use mqbctl sync)"
 		}
 
