@@ -1,10 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 func (s *Server) showBlocking(r *http.Request, req dlq.BlockingRequest) (any, error) {
@@ -26,17 +28,19 @@ func (s *Server) setAside(r *http.Request, req dlq.SetAsideRequest) (any, error)
 	return done, DLQError(err)
 }
 
-// adviseSetAside begins the next step for a route that a record blocks.
-func adviseSetAside(route string) string {
-	return "Look at the record and set it aside with `mqbctl dlq set-aside " + route + "`. "
+// adviseBlocked is the advice for a route that a record blocks. The role read and older nodes give no hint. Then it is
+// unknown whether the record is at fault.
+func (f *finding) adviseBlocked(route string) string {
+	return cmp.Or(f.Hint, remedy.Stop{Route: route}.Lossless())
 }
 
-// markBlocked notes which partitions have stopped at a record that an operator may set aside.
+// markBlocked notes the advice for the partitions that have stopped at a record.
 func (s *Snapshot) markBlocked(leases []Lease, about map[string]About) {
 	finder := s.newTroubleFinder()
 	for i := range leases {
-		found := finder.ofPartition(&leases[i])
-		leases[i].isBlocked = found != nil && found.isBlocking(about[leases[i].Route])
+		if found := finder.ofPartition(&leases[i]); found != nil && found.isBlocking(about[leases[i].Route]) {
+			leases[i].blockedAdvice = found.adviseBlocked(leases[i].Route)
+		}
 	}
 }
 

@@ -147,8 +147,8 @@ func nextStep(name string, l Lease, now time.Time) string {
 		return "restart or stop that node; mqbctl nodes shows how long it has been silent"
 	}
 
-	if l.isBlocked {
-		return fmt.Sprintf("look at the record and set it aside with mqbctl dlq set-aside %s; or fix the cause, and run mqbctl resume %s", name, name)
+	if l.blockedAdvice != "" {
+		return l.blockedAdvice
 	}
 
 	switch l.State {

@@ -174,7 +174,7 @@ func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble
 	trouble := &Trouble{Kind: string(chief.Kind), Stopped: !isFlowing}
 	trouble.Cause, trouble.Next = chief.describe(name)
 	if chief.isBlocking(about) {
-		trouble.Next = adviseSetAside(name) + trouble.Next
+		trouble.Next = capitalize(chief.adviseBlocked(name)) + "."
 	}
 
 	if others := countOtherRemedies(findings, chief); others > 0 {

@@ -81,7 +81,7 @@ var wordsByKind = map[cause.Kind]causeWords{
 		ownNext: "Put ${partition} into its path for a file per partition, or set name_by: source_position for parts, " + reapply + ".",
 	},
 	cause.BadRecord: {
-		ownNext: "To set all bad records aside, add a dlq to the route " + reapply + ". Or fix the record or what refuses it, and run `mqbctl resume ROUTE`.",
+		ownNext: "Fix the record or what refuses it, and run `mqbctl resume ROUTE`.",
 	},
 	cause.Gap: {
 		cause: "{who} has lost or replaced records that the route had not read.",

@@ -49,7 +49,7 @@ type Lease struct {
 	Waits string `json:"waits,omitempty"`
 	Freshness
 
-	isBlocked bool // see Snapshot.markBlocked
+	blockedAdvice string // see Snapshot.markBlocked
 }
 
 // Leases is the answer of GET /v1/leases.
