@@ -106,6 +106,7 @@ func (c *DebeziumConfig) ChangeTarget() *route.ChangeTarget {
 		return nil
 	}
 
+	//advice:none it names the setting that mirrors a filter, and leaves no record out
 	const setting = "on_filtered: delete in debezium"
 	if c.OnFiltered == "delete" {
 		return &route.ChangeTarget{Key: []route.KeyPart{}, OptedIn: setting}

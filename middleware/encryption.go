@@ -59,6 +59,7 @@ type EncryptionConfig struct {
 
 // Summary implements route.Summarizer.
 func (*EncryptionConfig) Summary() string {
+	//advice:none it is the reference of the step
 	return "Encrypts payloads on an output and decrypts them on an input, in mq-bridge's format. Keys and metadata of messages stay readable.\n\n" +
 		"To change the key, first add the new one to `decrypt_keys` of all inputs. Then change `key` and `key_id` of the outputs. " +
 		"With a wrong key, `on_error: drop` skips all messages, so use `fail` until you have seen it work. To compress as well, list `compression` before `encryption` in the `steps` of an output, and after it on an input."

@@ -38,6 +38,7 @@ type FilterConfig struct {
 
 // Summary implements route.Summarizer.
 func (*FilterConfig) Summary() string {
+	//advice:none it is the reference of the step
 	return "Keeps the messages for which an expression is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
 		"If you compare a field with a number, strings such as `\"150\"` count as numbers. To compare them with a list or a negative number, use `number()`, as in `number(id) in [1, 2]`; otherwise they never match, and mqb warns. " +
 		"A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +

@@ -9,6 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/protobuf"
 	"github.com/mqbridge/mqb/middleware/internal/registry"
@@ -105,7 +107,7 @@ func (c *protobufConfig) compile(rules *access.Rules) (*protobuf.Message, error)
 }
 
 func refuseUnknownField(messageName string, number int32) error {
-	return fmt.Errorf("%s has no field %d (update schema_file, or set unknown_fields: skip)", messageName, number)
+	return cause.Blame(cause.Setup, fmt.Errorf("%s has no field %d (%s)", messageName, number, remedy.FieldUnknown()))
 }
 
 // maxUnknownFields bounds the counters of a worker, since the input chooses the numbers.

@@ -534,6 +534,7 @@ func (j *legJudge) checkBadRecords() {
 	case OnErrorDLQ:
 		j.addReason("What happens to a record that cannot be processed?", "dead-lettered", "")
 	case OnErrorDrop:
+		//advice:none it explains what the route has set
 		j.addReason("What happens to a record that cannot be processed?", "dropped", "on_error: drop counts it, and the guarantee does not include it")
 	}
 }

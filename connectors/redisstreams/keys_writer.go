@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/remedy"
@@ -88,7 +89,7 @@ func (w *keyWriter) Write(ctx context.Context, batch *message.Batch, i, j int) e
 }
 
 var (
-	errTombstone = errors.New("the record is a tombstone (to delete its key, add the step on_tombstone: delete; or leave it out with on_tombstone: skip)")
+	errTombstone = cause.Blame(cause.Setup, errors.New("the record is a tombstone (add a step: "+remedy.TombstoneUnexpected("on_tombstone")+")"))
 	errTruncate  = errors.New("the source table was truncated, and mqb doesn't know which keys came from it (" + remedy.SourceTruncated(false) + ")")
 )
 

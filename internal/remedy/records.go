@@ -94,3 +94,20 @@ func (s Stop) orKeep() string {
 func ColumnMissing(others string) string {
 	return "add the column" + others + "; with on_mismatch: warn, the table gets each record without such fields"
 }
+
+// FieldUnknown is for a Protobuf message with a field that the schema lacks.
+func FieldUnknown() string {
+	return "update schema_file; with unknown_fields: skip, the output gets each record without such fields"
+}
+
+// TombstoneUnexpected is for a tombstone that stops a route. setting chooses what becomes of them.
+func TombstoneUnexpected(setting string) string {
+	return "set " + setting + ": delete to delete what has its key; " + setting + ": skip " + skipsTombstones
+}
+
+// TombstonePassed is for a tombstone that a step can't test, and so passes on.
+func TombstonePassed() string {
+	return "if that is right, add the step on_tombstone: keep; on_tombstone: skip " + skipsTombstones
+}
+
+const skipsTombstones = "skips each tombstone, so the output keeps what was deleted"

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -48,6 +49,6 @@ func (w *TombstoneWarning) Warn(log *slog.Logger) {
 
 	w.once.Do(func() {
 		log.Warn("a tombstone has passed the "+w.step+", since it has no payload to test: it may delete its key in the output "+
-			"(add the step on_tombstone: skip to leave tombstones out, or on_tombstone: keep)", logging.Surprise)
+			"("+remedy.TombstonePassed()+")", logging.Surprise)
 	})
 }

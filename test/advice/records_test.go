@@ -244,3 +244,54 @@ func TestDecryptionKeyIsWrong(t *testing.T) {
 	l.must("mqbctl run routes.yaml")
 	advised.check(t, compare(numbers(1, 2), out.ids()), tally{})
 }
+
+func TestProtobufFieldIsUnknown(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	out := l.newTable()
+	fleettest.Write(t, l.Dir, "old.proto", `syntax = "proto3"; message Order { int32 id = 1; }`)
+	fleettest.Write(t, l.Dir, "in.bin", "\x08\x01\n\x08\x02\x10\x07\n") // the second message has a field 2
+
+	const input = "input: {file: {path: in.bin, format: raw, encoding: utf-8}, steps: [protobuf: {schema_file: old.proto, unknown_fields: %s}]}"
+	l.writeRoute("exit_on_empty: true", fmt.Sprintf(input, "fail"), out.output())
+	advised := take(t, remedy.FieldUnknown, l.fails("mqbctl run routes.yaml"))
+	wantNoDropping(t, advised)
+
+	l.writeRoute("exit_on_empty: true", fmt.Sprintf(input, "skip"), out.output())
+	l.must("mqbctl run routes.yaml")
+	advised.check(t, compare(numbers(1, 2), out.ids()), tally{})
+}
+
+// tombstoneInput has the records 1 and 3, and a tombstone between them. Further steps follow.
+func tombstoneInput(l *lab, steps string) string {
+	l.t.Helper()
+	fleettest.Write(l.t, l.Dir, "in.jsonl", `{"id":1}`+"\n"+`{"id":2}`+"\n"+`{"id":3}`+"\n")
+	return `input: {file: {path: in.jsonl, format: raw}, steps: [set_key: "${payload:id}", set_tombstone: id == 2, ` + steps + "]}"
+}
+
+func TestTombstonePassesAFilter(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	out := l.newTable()
+	l.writeRoute("exit_on_empty: true", "on_error: drop", tombstoneInput(l, "filter: id > 0"), `output: {"null": {}}`)
+	advised := take(t, remedy.TombstonePassed, l.must("mqbctl run routes.yaml --data-dir first"))
+
+	l.writeRoute("exit_on_empty: true", tombstoneInput(l, "on_tombstone: skip, filter: id > 0"), out.output())
+	l.must("mqbctl run routes.yaml")
+	advised.between(t, "on_tombstone: skip", ")").check(t, compare(numbers(1, 3), out.ids()), tally{lost: 1})
+}
+
+func TestTombstoneStopsARoute(t *testing.T) {
+	t.Parallel()
+	l, server := newLab(t), harness.Redis(t)
+	output := fmt.Sprintf(`output: {redis_keys: {url: %q, key: "tombstones:${message:key}"}}`, server.URL())
+	l.writeRoute("exit_on_empty: true", tombstoneInput(l, ""), output)
+	advised := take(t, remedy.TombstoneUnexpected, l.fails("mqbctl run routes.yaml"))
+	wantNoDropping(t, advised)
+
+	l.writeRoute("exit_on_empty: true", tombstoneInput(l, "on_tombstone: skip"), output)
+	l.must("mqbctl run routes.yaml")
+	keys, err := server.Must(t, "EXISTS", "tombstones:1", "tombstones:2", "tombstones:3").AsInt64()
+	fleettest.Must(t, err)
+	advised.between(t, "on_tombstone: skip", ")").check(t, tally{lost: 3 - int(keys)}, tally{lost: 1})
+}

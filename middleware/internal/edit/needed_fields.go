@@ -16,6 +16,7 @@ func (c *FieldList) NeededFields() []route.NeededField {
 		return nil
 	}
 
+	//advice:none the setting only ends a warning, and every record passes
 	return neededPaths(c.Fields, "set `on_missing: ignore`")
 }
 

@@ -81,6 +81,7 @@ type onTombstoneConfig struct {
 }
 
 func (*onTombstoneConfig) Summary() string {
+	//advice:none it is the reference of the step
 	return "Skips tombstones with `on_tombstone: skip`, passes them on with `on_tombstone: keep`, or turns them into deletes with `on_tombstone: delete`. A delete needs an output with a key, such as a SQL table, " +
 		"a MongoDB collection or a search index. See [Tombstones](../routes.md#tombstones)."
 }

@@ -155,6 +155,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 
 	refuse(!c.Register, "register", "is only for outputs", "remove it: an input never registers a schema")
 	refuse(c.IDIn == inHeader, "id_in", "is only for outputs", "remove it: an input reads both forms")
+	//advice:none it says which settings belong together
 	refuse(len(c.Key.Fields) > 0 && c.Tombstones != tombstonesDelete, "key.fields", "needs tombstones: delete on an input", "remove it")
 	refuse(len(c.Key.Fields) > 1, "key.fields", "takes one field on an input", "remove it for keys that are records")
 

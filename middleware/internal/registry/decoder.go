@@ -9,9 +9,11 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
@@ -22,7 +24,7 @@ const guessLifetime = time.Minute
 
 var (
 	errNoID       = errors.New("it doesn't begin with a schema id, so no registry's serializer wrote it")
-	errTombstone  = errors.New("the record is a tombstone (set tombstones: delete to delete the row with its key, or tombstones: skip)")
+	errTombstone  = cause.Blame(cause.Setup, errors.New("the record is a tombstone ("+remedy.TombstoneUnexpected("tombstones")+")"))
 	errUnnamedKey = errors.New("the key of the tombstone has no fields, so its row can't be found (for a text or a number, name its field in key.fields)")
 )
 
