@@ -106,7 +106,11 @@ func (o sqlOutput) cost(t *testing.T, sent int) tally {
 	return tally{lost: sent - different, twice: rows - different}
 }
 
-const selfReferring = "CREATE TABLE t (id integer PRIMARY KEY, parent integer, FOREIGN KEY (parent) REFERENCES t (id))"
+// createFamily creates a table that refers to itself. Without the index, SQLite would scan it for each row.
+func createFamily(out sqlOutput) {
+	out.exec("CREATE TABLE t (id integer PRIMARY KEY, parent integer, FOREIGN KEY (parent) REFERENCES t (id))")
+	out.exec("CREATE INDEX children ON t (parent)")
+}
 
 // familyRows are more than a transaction takes, since a server may check its keys only after a statement.
 const familyRows = 40_000
@@ -130,7 +134,7 @@ func TestChildBeforeItsParentInOneFile(t *testing.T) {
 		t.Run(system, func(t *testing.T) {
 			t.Parallel()
 			l, out := newLab(t), open(t)
-			out.exec(selfReferring)
+			createFamily(out)
 
 			writeChildFirst(l)
 
@@ -150,7 +154,7 @@ func TestChildBeforeItsParentInOneFile(t *testing.T) {
 func TestChildBeforeItsParentInACopy(t *testing.T) {
 	t.Parallel()
 	l, out := newLab(t), sqlOutputs["sqlite"](t)
-	out.exec(selfReferring)
+	createFamily(out)
 	writeChildFirst(l)
 	l.words["SOURCE"], l.words["TARGET"] = "in.csv", out.url+"?table=t&columns=auto"
 
@@ -266,7 +270,7 @@ func TestProtobufFieldIsUnknown(t *testing.T) {
 func tombstoneInput(l *lab, steps string) string {
 	l.t.Helper()
 	fleettest.Write(l.t, l.Dir, "in.jsonl", `{"id":1}`+"\n"+`{"id":2}`+"\n"+`{"id":3}`+"\n")
-	return `input: {file: {path: in.jsonl, format: raw}, steps: [set_key: "${payload:id}", set_tombstone: id == 2, ` + steps + "]}"
+	return `input: {file: {path: in.jsonl, format: raw}, steps: [set_key: id, set_tombstone: id == 2, ` + steps + "]}"
 }
 
 func TestTombstonePassesAFilter(t *testing.T) {
