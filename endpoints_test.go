@@ -68,7 +68,7 @@ func TestARecordWithoutAPositionStopsTheInput(t *testing.T) {
 	var out collector
 	node := startNode(t, t.TempDir(), out.plugin(), pagedInput(map[string]pages{"": {page(nil, record("a"), mqb.Record{Payload: []byte("b")})}}))
 
-	expectError(t, finish(t, node, "input: pages, output: collect"), "pages record 1", "Position has 0 bytes")
+	expectError(t, finish(t, node, "input: pages, output: collect"), "pages record 2", "Position has 0 bytes")
 	expect(t, "output", out.text("out"), "a")
 }
 
