@@ -21,7 +21,7 @@ func TestARandomTransformBeforeASwitchLosesNoRecord(t *testing.T) {
 			`}}, middlewares: [transform: {expression: "{lot: rand(9), n: n}"}]`
 	}
 
-	c.wantError(100, version(", "+failsAt3), "record 3")
+	c.wantError(100, version(", "+failsAt3), "in:4: ")
 	c.run(0, version(""))
 	a, _ := os.ReadFile(filepath.Join(c.dir, "a"))
 	b, _ := os.ReadFile(filepath.Join(c.dir, "b"))
@@ -40,7 +40,7 @@ func TestAChangedTransformBeforeASwitchWaitsForTheOutputs(t *testing.T) {
 	}
 
 	const before, after = `transform: {expression: "{n: n}"}`, `transform: {expression: "{n: n + 2}"}`
-	c.wantError(6, version(before, ", "+failsAt3), "record 3")
+	c.wantError(6, version(before, ", "+failsAt3), "in:4: ")
 	for _, changed := range []string{after, before + ", " + after, ""} {
 		c.wantError(0, version(changed, ""), "restore the previous conditions")
 	}
@@ -62,7 +62,7 @@ func TestStoredChoicesNeverLeadToAnotherOutput(t *testing.T) {
 	}
 
 	first, second := branch(toFile("a"), toFile("b")), branch(toFile("c"), toFile("d"))
-	c.wantError(6, "fanout: ["+branch(toFile("a")+", "+failsAt3, toFile("b"))+", "+second+"]", "record 3")
+	c.wantError(6, "fanout: ["+branch(toFile("a")+", "+failsAt3, toFile("b"))+", "+second+"]", "in:4: ")
 	for _, changed := range []string{branch(toFile("b"), toFile("a")) + ", " + second, second + ", " + first} {
 		if _, r := c.try(0, "fanout: ["+changed+"]", "--position", "keep"); !strings.Contains(r.err, "restore the previous conditions") {
 			t.Errorf("%s: %+v", changed, r)
@@ -93,7 +93,7 @@ func TestTheUncommittedTailOfAFileIsCutWhenOutputsComeAndGo(t *testing.T) {
 //tier:all
 func TestTheLastOutputOfAFanoutKeepsItsPosition(t *testing.T) {
 	c := newComposedRoute(t)
-	c.wantError(6, "fanout: ["+toFile("a")+", {"+toFile("b")+", "+failsAt3+"}]", "record 3")
+	c.wantError(6, "fanout: ["+toFile("a")+", {"+toFile("b")+", "+failsAt3+"}]", "in:4: ")
 	c.run(1, toFile("a"), "--position", "keep")
 	c.wantFile("a", numbered(0, 7))
 }
@@ -161,7 +161,7 @@ func TestASwitchLosesNoRowThatIsUpdatedAfterAFailure(t *testing.T) {
 	}
 
 	c.changeTable("CREATE TABLE t (n INTEGER PRIMARY KEY, paid INTEGER); INSERT INTO t VALUES (3, 0)")
-	c.wantError(0, version(", "+failsAt3), "record 3")
+	c.wantError(0, version(", "+failsAt3), "t, n = 3: ")
 	c.changeTable("UPDATE t SET paid = 1")
 	c.run(0, version(""))
 	c.wantFile("b", `{"n":3,"paid":1}`+"\n")
@@ -197,7 +197,7 @@ func TestANewFilterDoesNotRenumberTheRecordsAfterBlankLines(t *testing.T) {
 	path := writeFile(t, "gaps", "\n\n"+numbered(0, 2))
 	c.input = "file: {format: raw, path: " + path + "}"
 	c.setting = "allow_fault_injection: true"
-	c.wantError(0, pair(", middlewares: [random_panic: {mode: json_format_error}]"), "record 0")
+	c.wantError(0, pair(", middlewares: [random_panic: {mode: json_format_error}]"), "gaps:1: ")
 	c.wantFile("a", "\n\n"+numbered(0, 2))
 	if err := os.WriteFile(path, []byte("\n\n"+numbered(0, 5)), 0o644); err != nil {
 		t.Fatal(err)
@@ -214,7 +214,7 @@ func TestAFileOfTwoConditionsGetsNoMoreRecordsWhileItIsAhead(t *testing.T) {
 		return "switch: {when: [{if: n == 0, to: {" + toFile("a") + "}}, {if: " + second + ", to: {" + toFile("a") + "}}], default: {" + toFile("b") + more + "}}"
 	}
 
-	c.wantError(6, version("n == 5", ", "+failsAt3), "record 3")
+	c.wantError(6, version("n == 5", ", "+failsAt3), "in:4: ")
 	c.wantError(0, version("n >= 4", ""), "ahead")
 	c.run(0, version("n == 5", ""))
 	c.wantFile("a", numbered(0, 1)+numbered(5, 6))

@@ -49,7 +49,7 @@ func TestASwitchFollowsTheChoicesOfAnOlderBuild(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input, c.setting = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: n}`, editableStore
 	c.changeTable("CREATE TABLE t (n INTEGER PRIMARY KEY, paid INTEGER); INSERT INTO t VALUES (3, 0)")
-	c.wantError(0, either("paid == 1", "", ", "+failsAt3), "record 3")
+	c.wantError(0, either("paid == 1", "", ", "+failsAt3), "t, n = 3: ")
 	c.editRecord("out", withoutInput)
 	c.changeTable("UPDATE t SET paid = 1")
 	c.run(0, either("paid == 1", "", ""))
@@ -122,7 +122,7 @@ func TestATableThatIsAheadGetsNoRowTwiceAtAnotherAddress(t *testing.T) {
 	for name, slow := range map[string]string{"only table": toFile("b"), "one of two": toTable("b", "")} {
 		t.Run(name, func(t *testing.T) {
 			c := newComposedRoute(t)
-			c.wantError(6, strings.ReplaceAll("fanout: ["+toTable("a", "")+", {"+slow+", "+failsAt3+"}]", "a.db", "old.db"), "record 3")
+			c.wantError(6, strings.ReplaceAll("fanout: ["+toTable("a", "")+", {"+slow+", "+failsAt3+"}]", "a.db", "old.db"), "in:4: ")
 			files, _ := filepath.Glob(filepath.Join(c.dir, "old.db*"))
 			for _, path := range files {
 				if err := os.Rename(path, strings.Replace(path, "old.db", "a.db", 1)); err != nil {

@@ -32,7 +32,7 @@ func either(condition, moreOfA, moreOfB string) string {
 //tier:all
 func TestAChangedInputWaitsUntilTheOutputsHaveCaughtUp(t *testing.T) {
 	c := newComposedRoute(t)
-	c.wantError(6, pair(`, middlewares: [filter: "len(n) > 0"]`), "record 0")
+	c.wantError(6, pair(`, middlewares: [filter: "len(n) > 0"]`), "in:1: ")
 	c.input = `file: {path: DIR/in, format: raw, delimiter: ";"}`
 	c.wantError(2, pair(""), "restore the previous input", "--position", "keep")
 	c.wantFile("b", "")
@@ -52,7 +52,7 @@ func TestAnInputMayGetAnotherURLWhileAnOutputIsAhead(t *testing.T) {
 	c := newComposedRoute(t)
 	c.input = `sqlx: {url: "sqlite://DIR/in.db", table: t, cursor_column: n}`
 	c.changeTable("CREATE TABLE t (n INTEGER PRIMARY KEY); INSERT INTO t VALUES (2), (3), (4)")
-	c.wantError(0, pair(", "+failsAt3), "record 3")
+	c.wantError(0, pair(", "+failsAt3), "t, n = 3: ")
 	c.input = strings.Replace(c.input, "in.db", "in.db?mode=rwc", 1)
 	c.run(0, pair(""), "--position", "keep")
 	c.wantFile("a", numbered(2, 5))
@@ -76,7 +76,7 @@ func TestReadingResumesAtTheSlowestOutputEvenIfItIsGone(t *testing.T) {
 	for name, next := range map[string]string{"fanout": "fanout: [" + toFile("a") + "]", "single": toFile("a")} {
 		t.Run(name, func(t *testing.T) {
 			c := newComposedRoute(t)
-			c.wantError(6, "fanout: ["+c.refusesAt3()+"]", "record 3")
+			c.wantError(6, "fanout: ["+c.refusesAt3()+"]", "in:4: ")
 			if s := c.run(0, next, "--position", "keep"); s.Read != 3 {
 				t.Errorf("%d records were read", s.Read)
 			}
@@ -109,7 +109,7 @@ func TestASwitchThatChangesAfterTwoFailuresLosesNoRecord(t *testing.T) {
 //tier:all
 func TestAnOutputOfASwitchBecomesTheOnlyOneAfterTheOthersHaveCaughtUp(t *testing.T) {
 	c := newComposedRoute(t)
-	c.wantError(6, either("n > 4", "", ", "+failsAt3), "record 3")
+	c.wantError(6, either("n > 4", "", ", "+failsAt3), "in:4: ")
 	c.wantError(0, toFile("a"), "restore the previous conditions", "--position", "keep")
 	c.run(0, either("n > 4", "", ""), "--position", "keep")
 	c.run(1, toFile("a"), "--position", "keep")
@@ -120,8 +120,8 @@ func TestAnOutputOfASwitchBecomesTheOnlyOneAfterTheOthersHaveCaughtUp(t *testing
 func TestANewOutputDoesNotInheritThePositionOfAFormerOneWithItsName(t *testing.T) {
 	c := newComposedRoute(t)
 	slow := toFile("b") + ", " + failsAt3
-	c.wantError(6, "fanout: [{name: x, "+toFile("a")+"}, {"+slow+"}]", "record 3")
-	c.wantError(0, slow, "record 3", "--position", "keep")
+	c.wantError(6, "fanout: [{name: x, "+toFile("a")+"}, {"+slow+"}]", "in:4: ")
+	c.wantError(0, slow, "in:4: ", "--position", "keep")
 	c.run(0, "fanout: [{name: x, "+toFile("c")+"}, "+toFile("a")+"]", "--position", "keep")
 	c.wantFile("a", numbered(0, 6))
 	c.wantFile("c", numbered(3, 6))
@@ -133,8 +133,8 @@ func TestANewOutputDoesNotInheritThePositionOfAFormerOneWithItsName(t *testing.T
 func TestASwitchThatReturnsWithoutItsChoicesIsRefused(t *testing.T) {
 	c := newComposedRoute(t)
 	const random = "n != 3 and n != 4 and rand(9) > 4"
-	c.wantError(50, either(random, "", ", "+failsAt3), "record 3")
-	c.wantError(0, "fanout: [{name: default, "+toFile("b")+", "+strings.ReplaceAll(failsAt3, "3", "4")+"}]", "record 4")
+	c.wantError(50, either(random, "", ", "+failsAt3), "in:4: ")
+	c.wantError(0, "fanout: [{name: default, "+toFile("b")+", "+strings.ReplaceAll(failsAt3, "3", "4")+"}]", "in:5: ")
 	c.wantError(0, either(random, "", ""), "restore the previous conditions")
 }
 
@@ -166,7 +166,7 @@ func (c *composedRoute) wantRows(table string, want int) {
 //tier:all
 func TestATableWithoutANameThatChangesWhileItIsAheadGetsNoRowTwice(t *testing.T) {
 	c := newComposedRoute(t)
-	c.wantError(6, "fanout: ["+toTable("a", "")+", {"+toTable("b", "")+", "+failsAt3+"}]", "record 3")
+	c.wantError(6, "fanout: ["+toTable("a", "")+", {"+toTable("b", "")+", "+failsAt3+"}]", "in:4: ")
 	changed := toTable("a", ", max_connections: 3") + "}, " + toTable("b", "") + "]"
 	_, refusal := c.try(0, "fanout: [{"+changed)
 	c.wantRows("a", 6)

@@ -96,7 +96,7 @@ const failsAt3 = `middlewares: [filter: "n != 3 or len(n) > 0"]`
 
 func TestRecordsBeforeABadOnePassAllMiddlewares(t *testing.T) {
 	c := newComposedRoute(t)
-	c.wantError(5, toFile("a")+`, middlewares: [filter: "n > 0", filter: "n != 3 or len(n) > 0"]`, "record 3")
+	c.wantError(5, toFile("a")+`, middlewares: [filter: "n > 0", filter: "n != 3 or len(n) > 0"]`, "in:4: ")
 	c.wantFile("a", numbered(1, 3))
 }
 
@@ -130,7 +130,7 @@ func TestAChangedSwitchWaitsUntilItsOutputsHaveCaughtUp(t *testing.T) {
 		return "switch: {when: [{if: " + condition + ", to: {" + toFile("a") + "}}], default: {" + toFile("b") + more + "}}"
 	}
 
-	c.wantError(6, version("n > 4", ", "+failsAt3), "record 3")
+	c.wantError(6, version("n > 4", ", "+failsAt3), "in:4: ")
 	c.wantError(0, version("n > 2", ""), "restore the previous conditions")
 	c.run(0, version("n > 4", ""))
 	c.run(1, version("n > 2", ""))
@@ -155,7 +155,7 @@ func TestARecordFollowsTheFirstChoiceOfASwitch(t *testing.T) {
 		return "request: {to: {" + service + "}, forward_to: {switch: {metadata_key: http_status_code, cases: {201: {" + toFile("new") + more + "}, 200: {" + toFile("known") + "}}}}}"
 	}
 
-	c.wantError(6, version(", "+failsAt3), "record 3")
+	c.wantError(6, version(", "+failsAt3), "in:4: ")
 	c.run(0, version(""))
 	c.wantFile("new", numbered(0, 6))
 	c.wantFile("known", "")
@@ -168,7 +168,7 @@ func TestARandomSwitchLosesNoRecordAfterAFailure(t *testing.T) {
 		return `switch: {when: [{if: "n != 3 and rand(9) > 4", to: {` + toFile("a") + "}}], default: {" + toFile("b") + more + "}}"
 	}
 
-	c.wantError(100, version(", "+failsAt3), "record 3")
+	c.wantError(100, version(", "+failsAt3), "in:4: ")
 	c.run(0, version(""))
 	a, _ := os.ReadFile(filepath.Join(c.dir, "a"))
 	b, _ := os.ReadFile(filepath.Join(c.dir, "b"))

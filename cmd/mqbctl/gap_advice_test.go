@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -105,7 +106,7 @@ func TestRefusedResetOfAPartitionSaysHowToLoseNothing(t *testing.T) {
 	p.wantValues("1 2 2 3 4")
 }
 
-func TestSetSkipsOnlyTheRecordThatAnErrorNames(t *testing.T) {
+func TestSetSkipsOnlyTheRecordAtWhichARouteStops(t *testing.T) {
 	t.Parallel()
 	for keys, bad := range map[string]int{"complete_files: true": 3, "delete: true, complete_files: true": 5} {
 		p := partsRoute{t, t.TempDir(), keys}
@@ -117,7 +118,11 @@ func TestSetSkipsOnlyTheRecordThatAnErrorNames(t *testing.T) {
 			t.Errorf("%s: %+v", keys, r)
 		}
 
-		wantFailure(t, p.run("old", ""), 1, fmt.Sprintf("record %d ", bad))
+		wantFailure(t, p.run("old", ""), 1, "a:2: ")
+		if shown := p.checkpoint("show", "r"); !regexp.MustCompile(fmt.Sprintf(`local/a\s.*\s%d\s`, bad)).MatchString(shown.out) {
+			t.Errorf("%s: want the position %d: %+v", keys, bad, shown)
+		}
+
 		p.checkpoint("set", "r", "local/a", fmt.Sprint(bad+1))
 		p.run("old", "")
 		p.wantValues("1 2 3 4 5 6 7 8")

@@ -131,7 +131,7 @@ func TestABadElementStopsTheRouteBeforeItsWholeRecord(t *testing.T) {
 	for output, badValue := range map[string]string{"table": "0", "parts": `"x"`, "file": `"x"`} {
 		r := newSplitRig(t, badValue)
 		routes := r.route(splitSteps, splitOutputs[output])
-		if out, err := r.run(routes); err == nil || !strings.Contains(out, "record 2 ") {
+		if out, err := r.run(routes); err == nil || !strings.Contains(out, ":3: ") {
 			t.Fatalf("%s: %v: %s", output, err, out)
 		}
 
