@@ -45,6 +45,10 @@ func (s *Server) checkSync(ctx context.Context, name string) (checks []Check) {
 	for _, table := range progress.Tables {
 		if table.Audit != nil && table.Audit.Difference != "" {
 			advice := cmp.Or(table.Audit.Fix, "run mqbctl verify SOURCE TARGET, which lists the rows") // a node of an older release sends no fix
+			if !hasFullText(ctx) {
+				advice = "the role operate sees the fix"
+			}
+
 			checks = append(checks, Check{VerdictWarn, checkTables, name, table.Name + " differs from the source", advice})
 		}
 

@@ -191,7 +191,7 @@ func redactTable(t SyncTable) SyncTable {
 	t.Unlogged, t.Fix = replaceError(t.Unlogged, "some changes of the table are not synced"), ""
 	if t.Audit != nil {
 		t.Audit = new(*t.Audit)
-		t.Audit.Difference = replaceError(t.Audit.Difference, "the target differs from the source")
+		t.Audit.Difference, t.Audit.Fix = replaceError(t.Audit.Difference, "the target differs from the source"), ""
 		t.Audit.Problem = replaceError(t.Audit.Problem, "some rows were not compared")
 	}
 

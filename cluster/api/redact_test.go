@@ -152,3 +152,10 @@ func TestOnlyPositionsThatCountAreShown(t *testing.T) {
 		}
 	}
 }
+
+func TestReadersDoNotSeeTheFixOfAnAudit(t *testing.T) {
+	table := SyncTable{Audit: &SyncAudit{Difference: "3 different rows", Fix: "writes 3 rows again"}}
+	if audit := redactTable(table).Audit; audit.Fix != "" || table.Audit.Fix == "" {
+		t.Errorf("the copy is %+v, and the original %+v", audit, table.Audit)
+	}
+}
