@@ -10,8 +10,10 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/remedy"
 )
 
@@ -125,6 +127,8 @@ func (s *source) slotError(verb string, err error) error {
 		return s.publicationGap()
 	case errors.Is(err, capture.ErrSlotLost):
 		return s.gapWithHint(err, remedy.SlotUnusable(s.spec, s.config.SlotName))
+	case errors.Is(err, db.ErrUnreadable):
+		return fault.WithHint(s.describe(operation, err), "if this repeats, "+remedy.SlotUnusable(s.spec, s.config.SlotName))
 	case errors.Is(err, connectors.ErrGap):
 		return s.gap(err)
 	case errors.Is(err, capture.ErrDisconnected):
