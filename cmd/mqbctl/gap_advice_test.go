@@ -119,7 +119,7 @@ func TestSetSkipsOnlyTheRecordAtWhichARouteStops(t *testing.T) {
 		}
 
 		wantFailure(t, p.run("old", ""), 1, "a:2: ")
-		if shown := p.checkpoint("show", "r"); !regexp.MustCompile(fmt.Sprintf(`local/a\s.*\s%d\s`, bad)).MatchString(shown.out) {
+		if shown := mqbctl(t, "", "checkpoint", "show", "r", "--data-dir", filepath.Join(p.dir, "state")); !regexp.MustCompile(fmt.Sprintf(`local/a\s.*\s%d\s`, bad)).MatchString(shown.out) {
 			t.Errorf("%s: want the position %d: %+v", keys, bad, shown)
 		}
 
