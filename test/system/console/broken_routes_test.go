@@ -217,7 +217,7 @@ func (s orderServers) lockTable(t *testing.T, node *testNode, name string) broke
 func (s orderServers) sendBadRecord(t *testing.T, node *testNode, name string) brokenRoute {
 	r := s.startRoute(t, node, name)
 	return brokenRoute{
-		cause: `^The output refuses the field "quantity" of a record: \S+:\d\.$`, next: "^Fix the record .*mqbctl dlq set-aside .* add a dlq", check: "Output",
+		cause: `^The output refuses the field "quantity" of a record: \S+\[0\]@1\.$`, next: "^Fix the record .*mqbctl dlq set-aside .* add a dlq", check: "Output",
 		breakIt: func() {
 			r.send(`{"id": 3, "quantity": "` + secretValue + `"}`)
 			r.send(secondOrder)
