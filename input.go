@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -90,7 +91,7 @@ func (s *inputSource) Open(ctx context.Context, claim connectors.Claim) (connect
 	position := claim.Record.Position
 	next, isNumbered := position.Number()
 	if !position.IsZero() && (!isNumbered || next > 0 && len(position.Token) == 0) {
-		return nil, connectors.Permanent(fmt.Errorf("%s: the stored position is not one of its own", s.name), "reset the route's checkpoint")
+		return nil, remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(fmt.Errorf("%s: the stored position is not one of its own", s.name), ""))
 	}
 
 	reader, err := s.open(s.enter(ctx, &claim), slices.Clone(position.Token))

@@ -317,7 +317,7 @@ func closeLegs(legs []*openLeg) {
 
 // claimAndRun claims the records, opens the connectors and runs the pipeline. opening ends
 // with ctx or, before the pipeline starts, when a drain begins.
-func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) error {
+func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) (err error) {
 	endTurn, err := a.node.startTurn(opening, a.route.Name)
 	if err != nil {
 		return err
@@ -327,6 +327,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) error 
 	started := time.Now()
 	c := &claimedRun{endTurn: endTurn}
 	defer c.close()
+	defer func() { err = c.advise(err, a.want.Partition.ID) }()
 	if err := a.claimGeneration(opening, c); err != nil {
 		return err
 	}

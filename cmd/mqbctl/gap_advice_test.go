@@ -80,7 +80,7 @@ func TestAdviceAtTheGapOfADropFolderWorksWithParts(t *testing.T) {
 	p.run("old", "")
 
 	p.send("a", "1\n2\n")
-	wantFailure(t, p.run("old", ""), 1, "a new path and --position earliest", "repeats the rows")
+	wantFailure(t, p.run("old", ""), 1, "a new path", "--position earliest", "records that the output has already")
 	if r := p.checkpoint("reset", "r", "--partition", "local/a"); !strings.Contains(r.err, "--position earliest") || strings.Contains(r.err, "checkpoint set") {
 		t.Errorf("%+v", r)
 	}

@@ -171,7 +171,7 @@ func TestSettingThePositionAcceptsAFileThatWasReplaced(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			c.wantError(2, output, "set the position")
+			c.wantError(2, output, "to continue at the position")
 			c.setPosition("4")
 			c.run(0, output)
 			c.wantFile("a", numbered(4, 6))

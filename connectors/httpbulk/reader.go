@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -117,7 +118,7 @@ func (r *reader) Read(ctx context.Context) (*message.Batch, error) {
 func (r *reader) openNext(ctx context.Context) error {
 	switch {
 	case r.at.IsLoop:
-		return r.mistake(errors.New("the next page is one that was read before"), "check read.cursor, and then reset the route's checkpoint")
+		return remedy.Advice(remedy.PagesLoop).Attach(r.mistake(errors.New("the next page is one that was read before"), ""))
 	case r.at.IsEnd:
 		return connectors.ErrEndOfInput
 	case r.isDrained:

@@ -18,6 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/internal/urltemplate"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -177,7 +178,7 @@ func (s *source) request(ctx context.Context, cursor string) (*http.Response, er
 
 	if !isSuccess(response.StatusCode) {
 		failure, _ := readAnswer(response)
-		return nil, s.statusError(failure)
+		return nil, s.statusError(failure, cursor)
 	}
 
 	plain, end, err := httpclient.Decompress(response.Header.Get("Content-Encoding"), response.Body)
@@ -206,7 +207,7 @@ func (b decompressedBody) Close() error {
 // operation names the request in errors. It leaves out url and the query, which may be secret.
 func (s *source) operation() string { return s.method + " " + s.listPath() }
 
-func (s *source) statusError(a *answer) error {
+func (s *source) statusError(a *answer, cursor string) error {
 	err := s.wrap(fmt.Errorf("%s: %w", s.operation(), s.describe(a)))
 
 	switch {
@@ -216,9 +217,11 @@ func (s *source) statusError(a *answer) error {
 		return connectors.Unavailable(throttle.MarkStatus(err, a.status, a.pause), a.pause)
 	case a.status/100 == 3:
 		return connectors.Permanent(err, "redirects are not followed: set url and read.path to their target")
+	case cursor == s.read.start(): // a reset would send the same request
+		return connectors.Permanent(err, "check url and read")
 	}
 
-	return connectors.Permanent(err, "check url and read; if the cursor has expired, reset the route's checkpoint")
+	return remedy.Advice(remedy.CursorRefused).Attach(connectors.Permanent(err, ""))
 }
 
 // mistake is an answer that doesn't fit the settings.

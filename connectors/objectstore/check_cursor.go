@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/copycheck"
 	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -184,7 +185,7 @@ func (c *partCursor) compareChecksum(ctx context.Context) error {
 
 func (c *partCursor) damaged(reason string) error {
 	part := c.reader.part
-	advice := "replace it with a good copy, or accept the loss: delete it, and create an empty object named " + fillerName(c.log.id.String(), c.span)
+	advice := remedy.PartDamaged(fillerName(c.log.id.String(), c.span), countOf(c.span))
 	if path.Ext(part.Key) == crypt.Extension {
 		advice = "check the keys in encryption; if they are right, " + advice
 	}

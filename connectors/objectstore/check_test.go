@@ -231,7 +231,7 @@ func TestACheckNamesBadParts(t *testing.T) {
 
 		if _, filler, ok := strings.Cut(findings[0].Advice, "empty object named "); ok && test.want != copycheck.KindForeignPart {
 			_ = os.Remove(part)
-			check(t, os.WriteFile(filepath.Join(r.dir, filler), nil, 0o600))
+			check(t, os.WriteFile(filepath.Join(r.dir, strings.Fields(filler)[0]), nil, 0o600))
 			if findings = r.findings(); len(findings) != 1 || !isSkipped(findings[0]) {
 				t.Errorf("%s: after the advice, %+v", name, findings)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -219,6 +220,7 @@ func (r *reader) finishObject() {
 
 // skipObject counts the rest of the current object as one dropped record.
 func (r *reader) skipObject(cause error) *message.Batch {
+	//advice:none it reports what the setting has done
 	r.claim.Log.Warn(fmt.Sprintf("%s is skipped from record %d on (on_decode_error: skip)", r.current.name, r.current.place.Record+1), "error", cause, logging.Loss)
 	r.finishObject()
 	r.number++
@@ -264,15 +266,10 @@ func (r *reader) findObject(ctx context.Context) error {
 	case now.Key != "" && now.Size == 0:
 		r.claim.Log.Warn(fmt.Sprintf("%s was emptied: its records from number %d on are missing", o.name, o.place.Record+1), logging.Loss)
 	default:
-		hint := "put an empty object in its place to accept that records are missing; give new content another key"
-		if r.source.selection.HashesContent {
-			hint = "put the original back unless KMS encrypts it, or " + hint
-		}
-
 		return &connectors.Error{
 			Class: connectors.ClassGap,
 			Err:   fmt.Errorf("%w: %s was %s before it was read to its end: the position is record %d at byte %d", connectors.ErrGap, o.name, fate, o.place.Record, o.place.Offset),
-			Hint:  hint,
+			Hint:  remedy.ObjectChanged(r.source.selection.HashesContent),
 		}
 	}
 

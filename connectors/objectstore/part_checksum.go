@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // metaChecksum is the metadata with the partChecksum of a part of a backup.
@@ -71,11 +72,13 @@ func (r *reader) checkPlainPart(ctx context.Context, part blob.Object) error {
 
 	damage := fmt.Errorf("%s is damaged, edited or renamed: it doesn't match the checksum that was stored with it", r.source.selection.urlOf(part.Key))
 	if r.source.config.OnDecodeError == "skip" {
+		//advice:none it reports what the setting has done
 		r.claim.Log.Warn(damage.Error()+", and is restored as it is (on_decode_error: skip)", logging.Loss)
 		return nil
 	}
 
-	return connectors.Permanent(damage, "replace it with a good copy, or set on_decode_error: skip to restore what it has")
+	span, _, _ := rangeOf(part.Key)
+	return connectors.Permanent(damage, remedy.PartDamaged(fillerName(r.source.logOf(part.Key), span), countOf(span)))
 }
 
 // addRest downloads the bytes of a part that the checksum lacks.

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -62,7 +63,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 
 	var stored token
 	if stored, r.progress, r.number, err = parsePosition(r.position); err != nil {
-		return nil, connectors.Permanent(fmt.Errorf("%s: partition %s: %w", s, claim.Partition.ID, err), "reset the position")
+		return nil, remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(fmt.Errorf("%s: partition %s: %w", s, claim.Partition.ID, err), ""))
 	}
 
 	if storesNumbers(claim.Spec) {

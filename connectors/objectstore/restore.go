@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -196,8 +197,10 @@ func filledUntil(last int64, empty []blob.Object) int64 {
 const foreignAdvice = "move the parts of the other backup out of the prefix"
 
 func missingAdvice(log string, hole connectors.Range) string {
-	return "put the missing part back, or accept the loss with an empty object named " + fillerName(log, hole)
+	return remedy.PartMissing(fillerName(log, hole), countOf(hole))
 }
+
+func countOf(span connectors.Range) remedy.Count { return remedy.Count(span.Last - span.First + 1) }
 
 func fillerName(log string, hole connectors.Range) string {
 	return fmt.Sprintf("part-%s-%s-%s.jsonl", log, message.SortKey(hole.First), message.SortKey(hole.Last))

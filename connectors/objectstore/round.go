@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // round finds the unread objects of a partition, with up to two pages in memory. It lists the prefix twice. The
@@ -167,11 +168,8 @@ func (r *round) findLate(found *survey) error {
 	before := time.Unix(r.progress.ceiling+1, 0).UTC().Format(time.RFC3339)
 	switch {
 	case change.hasMore:
-		return &connectors.Error{
-			Class: connectors.ClassGap,
-			Err:   fmt.Errorf("%w: %s: objects with a modification time before %s have appeared, too many to tell them from those that were read: the limit is a few dozen", connectors.ErrGap, r.reader.source, before),
-			Hint:  "copy each late object onto itself to give it a new time, or reset the position to read all objects again; to prevent this, raise max_upload_ms",
-		}
+		return remedy.Advice(remedy.ObjectsLate).Attach(fmt.Errorf(
+			"%w: %s: objects with a modification time before %s have appeared, too many to tell them from those that were read: the limit is a few dozen", connectors.ErrGap, r.reader.source, before))
 	case !change.isComplete:
 		r.reader.claim.Log.Warn(fmt.Sprintf("%s: many objects that were read have been deleted or replaced: if an object with a modification time before %s has appeared since the last listing, it is not read",
 			r.reader.source, before), logging.Surprise)

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/parts"
 	"github.com/mqbridge/mqb/internal/kafkatopic"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // marksFolder has a folder for each topic. The empty objects there say which topicVersion a topic id has.
@@ -54,9 +55,8 @@ func (b *partBucket) nameAfterVersion(ctx context.Context, claim *connectors.Cla
 
 	// Earlier releases wrote no marks, so only the parts tell.
 	if b.mark.written == "" && !claim.Record.Position.IsZero() && !claim.Record.WasSet && claim.Log != nil && hasNoParts(b.prefix, list) {
-		claim.Log.Warn(fmt.Sprintf("the backup lacks its beginning: the route has a position, but %s has no parts, so it was emptied or the url has changed "+
-			"(to back up all records again, stop the route, empty the prefix and run mqbctl checkpoint reset %s; after mqbctl run, add --data-dir)", b, claim.Route),
-			"topic", b.mark.topic, logging.Surprise)
+		claim.Log.Warn(fmt.Sprintf("the backup lacks its beginning: the route has a position, but %s has no parts, so it was emptied or the url has changed (%s)",
+			b, remedy.BackupLacksBeginning()), "topic", b.mark.topic, logging.Surprise)
 	}
 
 	claim.Partition.PartSource = b.mark.String()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -151,12 +152,8 @@ func (w *inventory) checkParts(ctx context.Context) error {
 		return nil
 	}
 
-	return &connectors.Error{
-		Class: connectors.ClassRegressed,
-		Err: fmt.Errorf("%w: %s: partition %s: part %s ends at record %d, but the position is record %d",
-			checkpoint.ErrRegressed, w.options.Sink, w.claim.Partition.ID, beyond, last, position),
-		Hint: fmt.Sprintf("set the position of this partition to record %d if the parts are right, or move the parts from record %d on away", last+1, position),
-	}
+	return remedy.PartsAhead(position, last+1).Attach(fmt.Errorf("%w: %s: partition %s: part %s ends at record %d, but the position is record %d",
+		checkpoint.ErrRegressed, w.options.Sink, w.claim.Partition.ID, beyond, last, position))
 }
 
 // eachCandidate calls fn for at least the parts of the partition that end at or after the position.

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
 )
 
@@ -106,6 +107,7 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 	covered, err := w.readAdoption(ctx, own)
 	position, _ := w.claim.Record.Position.Number()
 	if w.claim.Spec.InputCapabilities().Consumes && len(covered) > 0 && covered[len(covered)-1].Last >= position {
+		//advice:none it says why the setting is refused
 		return nil, w.foreignError("holds earlier parts of partition " + w.claim.Partition.ID +
 			", so existing_parts: skip would skip new records, and the input would remove them")
 	}
@@ -115,7 +117,7 @@ func (w *inventory) ownPlace(ctx context.Context) ([]connectors.Range, error) {
 
 // foreignError refuses the place because of what it holds.
 func (w *inventory) foreignError(holds string) error {
-	hint := "write to another directory; if the input still has the same records in the same partitions, you can instead keep these parts and skip their records (copy --append, or existing_parts: skip in a route)"
+	hint := remedy.PartsOfAnotherRoute()
 	if w.claim.Spec.InputCapabilities().Consumes {
 		hint = "write to another directory, in a route with --position keep; the parts here stay valid"
 	}

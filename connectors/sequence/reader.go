@@ -9,6 +9,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +21,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	}
 
 	if from.phase >= len(s.inputs) {
-		return nil, connectors.Permanent(fmt.Errorf("sequence: the position is in endpoint %d of %d", from.phase+1, len(s.inputs)), "reset the position of the route")
+		return nil, remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(fmt.Errorf("sequence: the position is in endpoint %d of %d", from.phase+1, len(s.inputs)), ""))
 	}
 
 	r := &reader{source: s, claim: claim}

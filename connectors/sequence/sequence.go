@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -267,7 +268,7 @@ func decodePosition(encoded message.Position) (p position, err error) {
 	number, key, ok := strings.Cut(encoded.Sort, "!")
 	size, n := binary.Uvarint(encoded.Token)
 	if _, err := fmt.Sscanf(number, "%03d", &p.phase); !ok || err != nil || n <= 0 || size > uint64(len(encoded.Token)-n) {
-		return p, connectors.Permanent(fmt.Errorf("sequence: invalid position %q", encoded.Sort), "reset the position of the route")
+		return p, remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(fmt.Errorf("sequence: invalid position %q", encoded.Sort), ""))
 	}
 
 	rest := encoded.Token[n:]

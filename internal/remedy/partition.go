@@ -1,9 +1,11 @@
 package remedy
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -11,6 +13,30 @@ import (
 type Partition struct {
 	Spec *route.Spec
 	ID   string
+	// CanSeek means that the input accepts mqbctl checkpoint set. Only an Advice needs it.
+	CanSeek bool
+}
+
+// Advice is a trouble whose partition the failing code doesn't know. For example, a file may be one input of a sequence.
+type Advice func(Partition) string
+
+// Attach returns an error with the text and the class of err, to which Partition.Advise adds the hint.
+func (a Advice) Attach(err error) error { return &advisedError{err, a} }
+
+type advisedError struct {
+	error
+	advice Advice
+}
+
+func (e *advisedError) Unwrap() error { return e.error }
+
+// Advise turns the outermost Advice of an error into its hint. It returns other errors as they are.
+func (p Partition) Advise(err error) error {
+	if advised, ok := errors.AsType[*advisedError](err); ok {
+		return fault.WithHint(err, advised.advice(p))
+	}
+
+	return err
 }
 
 // name is what a cost calls the partition.

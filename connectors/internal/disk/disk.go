@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // ReadHead returns enough of the beginning of a file to tell whether it is encrypted.
@@ -29,13 +30,9 @@ func ReadHead(f io.ReaderAt) ([]byte, error) {
 
 func DirectoryModeOf(file fs.FileMode) fs.FileMode { return file | file&0o444>>2 }
 
+// GapError reports that the file of the position was changed, replaced or deleted.
 func GapError(err error) error {
-	return &connectors.Error{
-		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: %w", connectors.ErrGap, err),
-		Hint: "put the original file back, or give the new one another name, or reset the position of this partition " +
-			"to accept that records are missing",
-	}
+	return remedy.FileChanged(remedy.Unknown).Attach(fmt.Errorf("%w: %w", connectors.ErrGap, err))
 }
 
 // OpenPipe opens a pipe without waiting for a writer. A named pipe ends with its last writer. To

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -248,7 +249,11 @@ func (r *TypedReader) openFile() (err error) {
 		return nil
 	}
 
-	return r.verifyFile(r.stat.Size())
+	if err = r.verifyFile(r.stat.Size()); errors.Is(err, connectors.ErrGap) {
+		return remedy.FileChanged(remedy.Count(r.position.Record)).Attach(err)
+	}
+
+	return err
 }
 
 // checkOverwritten returns a gap if the open file no longer has the content that was opened.

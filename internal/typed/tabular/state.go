@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
 )
 
@@ -20,7 +21,7 @@ type storedField struct {
 	NameSize, Children uint16
 }
 
-var errDamagedState = errors.New("the stored schema is damaged (reset the route)")
+var errDamagedState = remedy.Advice(remedy.PositionUnusable).Attach(errors.New("the stored schema is damaged"))
 
 func marshalState(root *field) []byte { return appendField([]byte{stateVersion}, root) }
 

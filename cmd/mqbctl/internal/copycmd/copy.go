@@ -28,6 +28,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/route"
 )
@@ -223,6 +224,7 @@ func (o *copyOptions) parseArguments(args []string) error {
 	case o.deadLetters == o.to:
 		return usageError("--dlq and DST must differ")
 	case o.resume && o.noResume:
+		//advice:none it names the flags that were given
 		return usageError("--resume and --no-resume exclude each other")
 	case o.limit < 0:
 		return usageError("--limit must not be negative")
@@ -298,7 +300,7 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 	case began && !finished && !o.resume && !o.noResume && why == "" && keepsRecords(spec.Output):
 		return &api.Error{
 			Message: "an earlier copy with the same SRC, DST and --filter did not finish", Code: api.CodeRefused,
-			Hint: "continue it with --resume, or start at the beginning with --no-resume",
+			Hint: remedy.CopyUnfinished(spec, "continue it with --resume"),
 		}
 	case o.resume || o.verbose > 0:
 		fmt.Fprintln(c.Err, "the state of this copy is in", o.DataDir)
@@ -362,7 +364,7 @@ func copyJob(c *cli.App, o copyOptions, spec *route.Spec, registry *connectors.R
 	id := spec.Name
 	j := run.Job{Name: id, Text: []byte(spec.Normalized()), Options: o.Options, Registry: registry, Fresh: !o.resume, Hidden: "route " + id + " "}
 	if o.resumesItself {
-		j.Resume = "run the same command to continue, or add --no-resume if DST was replaced; the state of this copy is in " + o.DataDir
+		j.Resume = remedy.QueueCopyUnfinished() + "; the state of this copy is in " + o.DataDir
 	} else if canResume {
 		j.Resume = "run the same command with --resume to continue; the state of this copy is in " + o.DataDir
 	}
@@ -562,6 +564,7 @@ func printConfig(c *cli.App, spec *route.Spec, o copyOptions) error {
 	}
 
 	if o.overwrite {
+		//advice:none it names a flag that was given
 		fmt.Fprintln(c.Err, "the configuration leaves out --overwrite, which only copy has")
 	}
 

@@ -24,6 +24,7 @@ import (
 // checkOverwrite refuses --overwrite if it has no file to replace, or could lose records.
 func (o *copyOptions) checkOverwrite(spec *route.Spec, source route.SourceCapabilities) error {
 	output, isFile := spec.Output.Config.(*file.Config)
+	//advice:none it says why the flag is refused
 	switch {
 	case !o.overwrite:
 	case !isFile || !output.OnePartition() || output.Stdout():

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/seekfrom"
 	"github.com/mqbridge/mqb/route"
 )
@@ -70,6 +71,10 @@ func (t *Times) describe(now time.Time) string {
 func (o *copyOptions) prepareTimes(registry *connectors.Registry, spec *route.Spec, dir string) error {
 	if o.resume && datadir.HasState(dir) {
 		if err := o.times.Resume(dir); err != nil {
+			if refused, ok := errors.AsType[*api.Error](err); ok {
+				refused.Hint = remedy.CopyUnfinished(spec, refused.Hint)
+			}
+
 			return err
 		}
 	}
@@ -122,7 +127,7 @@ func refuseOtherTime(flag string, stored cli.TimeFlag) error {
 
 	return &api.Error{
 		Message: "--resume: the copy began " + began, Code: api.CodeRefused,
-		Hint: "leave out " + flag + " to continue it, or start again with --no-resume",
+		Hint: "leave out " + flag + " to continue it",
 	}
 }
 

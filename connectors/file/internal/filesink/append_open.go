@@ -29,6 +29,7 @@ import (
 	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/crypt"
 	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/rewind"
 	"github.com/mqbridge/mqb/internal/version"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -150,8 +151,8 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 }
 
 func unknownStateError(claim connectors.Claim) error {
-	return connectors.Permanent(fmt.Errorf("file sink: partition %s: the record holds no state of a file: %q", claim.Partition.ID, claim.Record.SinkState),
-		"the route had another output: apply it with --position, which begins a new series")
+	err := fmt.Errorf("file sink: partition %s: the record holds no state of a file, so the route had another output: %q", claim.Partition.ID, claim.Record.SinkState)
+	return remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(err, ""))
 }
 
 var errSharedAppend = connectors.Permanent(errors.New("file sink: cannot append with shared_storage: an appended file belongs to one node"),
@@ -423,7 +424,7 @@ func (w *ownedFile) claimFile(own ownership, resumed bool, size int64, skip bool
 		return w.writeOwner(own)
 	}
 
-	hint := "write to another file, replace this one with copy --overwrite, or append to it with copy --append or existing_parts: skip"
+	hint := remedy.FileOfAnotherRoute()
 	if resumed {
 		hint = "write to another file"
 	}
@@ -477,9 +478,6 @@ func (w *ownedFile) writeOwner(o ownership) error {
 
 // regressedError says that the file lacks committed records (invariant 10).
 func (w *ownedFile) regressedError(err error) error {
-	return &connectors.Error{
-		Class: connectors.ClassRegressed,
-		Err:   fmt.Errorf("%w: file sink: route %s partition %s: %w", checkpoint.ErrRegressed, w.claim.Route, w.claim.Partition.ID, err),
-		Hint:  "restore the file, or write to another one and set the position where its records begin",
-	}
+	return remedy.OutputFileChanged(w.claim.Record.Position).Attach(
+		fmt.Errorf("%w: file sink: route %s partition %s: %w", checkpoint.ErrRegressed, w.claim.Route, w.claim.Partition.ID, err))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/version"
@@ -84,7 +85,7 @@ func (w *TypedWriter) openPipe(ctx context.Context, state typedState) (err error
 	case !w.claim.Spec.ExitOnEmpty:
 		return connectors.Permanent(w.wrapError("write", errors.New("a pipe gets its file at the end of the input")), "set exit_on_empty, or copy with --drain")
 	case state.Spool.Length > 0:
-		return connectors.Permanent(w.wrapError("write", errors.New("an earlier run has ended before it wrote its records")), "reset the position, or copy with --no-resume")
+		return remedy.Advice(remedy.PositionUnusable).Attach(connectors.Permanent(w.wrapError("write", errors.New("an earlier run has ended before it wrote its records")), ""))
 	}
 
 	if w.file, err = w.sink.openPipe(ctx, w.claim, w.claim.Spec); err != nil {
@@ -126,7 +127,7 @@ func (w *TypedWriter) restoreFiles(ctx context.Context, state typedState) error 
 
 	// Whoever deleted the file has given up its spool too.
 	if info, err := os.Stat(w.SpoolPath()); err == nil && info.Size() > 0 && !isOwn && !w.nameDirty {
-		return connectors.Permanent(w.wrapError("write", errors.New("an earlier copy or route has not finished it")), "resume that one, or delete "+w.SpoolPath()+" to give up its records")
+		return connectors.Permanent(w.wrapError("write", errors.New("an earlier copy or route has not finished it")), remedy.FileUnfinished(w.SpoolPath()))
 	}
 
 	if err := w.openSpool(ctx, state.Spool); err != nil {
@@ -149,8 +150,8 @@ func (w *TypedWriter) restoreFiles(ctx context.Context, state typedState) error 
 	return disk.ClassifyError(err)
 }
 
-var errUnfinishedOutput = connectors.Permanent(errors.New("file sink: the previous output of the route has committed records that are not in its file yet"),
-	"run the route once more with that output, or reset its position")
+var errUnfinishedOutput = remedy.Advice(remedy.PreviousFileUnfinished).Attach(
+	connectors.Permanent(errors.New("file sink: the previous output of the route has committed records that are not in its file yet"), ""))
 
 // restoreVisible checks the file, and completes a replacement that was committed.
 func (w *TypedWriter) restoreVisible(state typedState) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -153,8 +154,8 @@ func (s *Source) openJoined(ctx context.Context, claim connectors.Claim) (connec
 	}
 
 	if at.Index >= len(files) || !r.end.IsZero() && files[at.Index].earlier != at.Earlier {
-		return nil, connectors.Permanent(fmt.Errorf("file source: cannot resume in %s: files up to it were added, removed or changed", at.Path),
-			"restore them, or start again with copy --overwrite")
+		err := fmt.Errorf("file source: cannot resume in %s: files up to it were added, removed or changed", at.Path)
+		return nil, remedy.Advice(remedy.JoinedFilesChanged).Attach(connectors.Permanent(err, ""))
 	}
 
 	if err := r.openFile(ctx, at); err != nil {
@@ -176,7 +177,7 @@ func (r *joinedReader) openFile(ctx context.Context, at joinedPosition) error {
 
 	next, err := r.source.openNow(ctx, claim)
 	if err != nil {
-		return err
+		return adviseOnJoined(err)
 	}
 
 	r.mu.Lock()
@@ -204,7 +205,7 @@ func (r *joinedReader) Read(ctx context.Context) (*message.Batch, error) {
 		case err == nil:
 			batch.Release()
 		case !errors.Is(err, connectors.ErrEndOfInput) || r.file.Index == len(r.files)-1:
-			return nil, err
+			return nil, adviseOnJoined(err)
 		default:
 			first, _ := r.end.Number()
 			if err := r.openFile(ctx, joinedPosition{Index: r.file.Index + 1, First: first}); err != nil {
@@ -212,6 +213,15 @@ func (r *joinedReader) Read(ctx context.Context) (*message.Batch, error) {
 			}
 		}
 	}
+}
+
+// adviseOnJoined replaces the advice at a gap, since one of the files has no partition of its own.
+func adviseOnJoined(err error) error {
+	if !errors.Is(err, connectors.ErrGap) {
+		return err
+	}
+
+	return remedy.Advice(remedy.JoinedFilesChanged).Attach(err)
 }
 
 // renumber turns the positions and numbers of a file into those of the partition.

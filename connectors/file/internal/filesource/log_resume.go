@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // openLog opens a file that stays where it is after it was read.
@@ -106,7 +107,7 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 		if isExcused, err := l.isExcused(ctx); err != nil {
 			return err
 		} else if !isExcused {
-			return lost
+			return l.adviseOnChange(lost, view)
 		}
 	} else if f, err := own.open(); err != nil {
 		return err
@@ -115,6 +116,16 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	}
 
 	return l.openSuccessor(ctx, view)
+}
+
+// adviseOnChange offers to continue at the same record of the file that has the path now. The numbers of a log that
+// was rotated count its earlier files too, so they don't fit.
+func (l *RotatedLog) adviseOnChange(gap error, view *logView) error {
+	if gap == nil || view.live == nil || len(l.at.Log.Shapes) > 0 {
+		return gap
+	}
+
+	return remedy.FileChanged(remedy.Count(l.at.Record)).Attach(gap)
 }
 
 // verifyOwn returns a gap unless the file at the path continues the position.
@@ -348,11 +359,7 @@ func (l *RotatedLog) checkCopiesOfEmpty(ctx context.Context, view *logView) erro
 			return nil
 		}
 
-		return &connectors.Error{
-			Class: connectors.ClassGap,
-			Err:   fmt.Errorf("%w: %w", connectors.ErrGap, doubt),
-			Hint:  "to read it, let path match it; otherwise reset the position of this partition",
-		}
+		return remedy.Advice(remedy.RotatedFileUnmatched).Attach(fmt.Errorf("%w: %w", connectors.ErrGap, doubt))
 	}
 
 	return nil

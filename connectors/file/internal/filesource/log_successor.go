@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // openSuccessor opens the file at the path after the finished one has gone. Any doubt whether that is the next one is a gap.
@@ -67,11 +68,8 @@ func (l *RotatedLog) openReplacement(f *os.File, view *logView, open func() erro
 
 	if fileconfig.FailsOnReplace(l.source.Config) {
 		f.Close()
-		return &connectors.Error{
-			Class: connectors.ClassGap,
-			Err:   fmt.Errorf("%w: %s was replaced by another file after it was read to its end, record %d", connectors.ErrGap, l.path, l.at.Record),
-			Hint:  "to read the new file from its beginning, set on_replace: warn, and apply that with --position keep",
-		}
+		return remedy.Advice(remedy.FinishedFileReplaced).Attach(
+			fmt.Errorf("%w: %s was replaced by another file after it was read to its end, record %d", connectors.ErrGap, l.path, l.at.Record))
 	}
 
 	err := open()
@@ -155,11 +153,8 @@ func (l *RotatedLog) checkNothingMissed(ctx context.Context, view *logView) erro
 	}
 
 	missed := func(path string) error {
-		return &connectors.Error{
-			Class: connectors.ClassGap,
-			Err:   fmt.Errorf("%w: %s was written to after the position, record %d, but the file of that position has left the log %s", connectors.ErrGap, path, l.at.Record, l.path),
-			Hint:  "put that file back, or reset the position to accept its loss; a reset reads only the rotated files that path matches",
-		}
+		return remedy.Advice(remedy.RotatedFileLost).Attach(
+			fmt.Errorf("%w: %s was written to after the position, record %d, but the file of that position has left the log %s", connectors.ErrGap, path, l.at.Record, l.path))
 	}
 
 	var unread []logFile

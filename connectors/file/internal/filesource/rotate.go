@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
@@ -277,11 +278,7 @@ func (l *RotatedLog) leaveFile(ctx context.Context, mayHaveRest bool) (*message.
 }
 
 func tornGap(path string) error {
-	return &connectors.Error{
-		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: %s is cut off, and another file follows it", connectors.ErrGap, path),
-		Hint:  "put the whole file back, or reset the position to accept the loss of its end",
-	}
+	return remedy.Advice(remedy.RotatedFileLost).Attach(fmt.Errorf("%w: %s is cut off, and another file follows it", connectors.ErrGap, path))
 }
 
 // finishFile reads what is left of the current file after a later one has got records.

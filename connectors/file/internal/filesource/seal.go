@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // sealedBytes is how much of the end of a file its seal covers.
@@ -132,6 +133,6 @@ func doubtError(f *os.File) error {
 	return &connectors.Error{
 		Class: connectors.ClassGap,
 		Err:   fmt.Errorf("%w: cannot tell whether %s is the file that was loaded last, or a new one that begins like it", connectors.ErrGap, f.Name()),
-		Hint:  "to load all of it, copy it to a hidden name and rename the copy over it; if it is loaded, remove it",
+		Hint:  remedy.FileMayBeLoaded(),
 	}
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -229,8 +230,8 @@ func (s *Source) openPipe(claim connectors.Claim, at records.Position) (connecto
 
 	switch {
 	case at != records.Position{}:
-		return nil, connectors.Permanent(fmt.Errorf("file source: %s cannot be resumed at record %d: a pipe is read once, and records that the previous run read but did not commit are lost", name, at.Record),
-			"reset the position of this partition to read the rest of the pipe as a new input, or read from a file")
+		err := fmt.Errorf("file source: %s cannot be resumed at record %d: a pipe is read once, and records that the previous run read but did not commit are lost", name, at.Record)
+		return nil, remedy.Advice(func(p remedy.Partition) string { return remedy.InputReplaced(p, "pipe") }).Attach(connectors.Permanent(err, ""))
 	case s.opened.Swap(true):
 		return nil, connectors.Permanent(fmt.Errorf("file source: %s was read by a run that has ended: a pipe is read once", name), "start the command again, or read from a file")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/internal/idle"
 	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -229,12 +230,12 @@ func (r *takingReader) openFile() (err error) {
 
 // gapError says what happened to the file of the position.
 func (r *takingReader) gapError(happened error) error {
-	return &connectors.Error{
-		Class: connectors.ClassGap,
-		Err:   fmt.Errorf("%w: %s was %w", connectors.ErrGap, r.name, happened),
-		Hint: "put the original file back, or reset the position of this partition; an output of parts needs a new path and --position earliest instead; " +
-			"a corrected file is then loaded from its beginning, which repeats the rows that the output has of the original",
+	read := remedy.Count(r.at.Record)
+	if _, err := os.Lstat(r.name); err != nil || r.at.Base > 0 && !(remedy.Partition{Spec: r.claim.Spec}).RestartsAlone() {
+		read = remedy.Unknown // after a gap the numbers begin at 0, and such an output can't go back
 	}
+
+	return remedy.FileChanged(read).Attach(fmt.Errorf("%w: %s was %w", connectors.ErrGap, r.name, happened))
 }
 
 // commitsAtomically reports whether the output has no record that the position doesn't cover.
