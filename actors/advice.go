@@ -9,6 +9,16 @@ import (
 	"github.com/mqbridge/mqb/internal/version"
 )
 
+// advise adds the hint that names the route and the partition, if a connector has attached a remedy.Advice.
+func (c *claimedRun) advise(err error, partition string) error {
+	if c.rt == nil {
+		return err
+	}
+
+	_, canSeek := connectors.As[connectors.Seeker](c.rt.source)
+	return remedy.Partition{Spec: c.rt.spec, ID: partition, CanSeek: canSeek}.Advise(err)
+}
+
 // addAdvice gives a way out to an error that stops a partition at its position, unless the connector has named one.
 func (a *attempt) addAdvice(err error) error {
 	if err == nil || fault.HasHint(err) || a.route.Spec == nil || a.route.Spec.InputCapabilities().Direct {

@@ -87,11 +87,9 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 // addMove adds the cost of moving one partition.
 func (c *Catalog) addMove(ctx context.Context, cost *moveCost, spec *route.Spec, source connectors.Source, cl claim, value string) {
 	partition, err := c.localPartition(ctx, spec.Name, cl.Partition)
-	if err == nil && value == "" && cl.Record.Source != "" {
-		if _, err := source.Identify(ctx, partition, cl.Record.Source); connectors.Classify(err) == connectors.ClassGap {
-			cost.replaced = append(cost.replaced, cl.Partition)
-			return
-		}
+	if err == nil && value == "" && isReplaced(ctx, source, partition, cl.Record) {
+		cost.replaced = append(cost.replaced, cl.Partition)
+		return
 	}
 
 	value = cmp.Or(value, "earliest")
@@ -121,6 +119,25 @@ func (c *Catalog) addMove(ctx context.Context, cost *moveCost, spec *route.Spec,
 
 		cost.repeated = cost.repeated.Plus(countBetween(to, from))
 	}
+}
+
+// gapFinder is a source that finds its gaps only when it reads, as that of files does.
+type gapFinder interface {
+	HasGap(context.Context, connectors.Partition, checkpoint.Record) bool
+}
+
+// isReplaced reports whether a record belongs to an input that is gone.
+func isReplaced(ctx context.Context, source connectors.Source, partition connectors.Partition, record checkpoint.Record) bool {
+	if finder, ok := connectors.As[gapFinder](source); ok {
+		return finder.HasGap(ctx, partition, record)
+	}
+
+	if record.Source == "" {
+		return false
+	}
+
+	_, err := source.Identify(ctx, partition, record.Source)
+	return connectors.Classify(err) == connectors.ClassGap
 }
 
 // countBetween returns the most records that can be between two positions.

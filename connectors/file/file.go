@@ -56,7 +56,7 @@ func sinkCapabilities(c *Config) route.SinkCapabilities {
 func sourceCapabilities(c *Config) route.SourceCapabilities {
 	isBackup, timeHint := c.ContentFormat().Faithful, ""
 	if isBackup {
-		timeHint = "read the backup with object_store, as in 'object_store:?url=file:///srv/backup/'"
+		timeHint = fileconfig.BackupFolderHint
 	}
 
 	if disk.IsPipe(c.Path) {

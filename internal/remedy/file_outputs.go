@@ -27,7 +27,7 @@ func OutputFileChanged(at message.Position) Advice {
 			proceed = "run " + p.set(fmt.Sprint(number))
 		}
 
-		hint := "move the original file back; or, to continue at the position, " + proceed + ", which skips the records that the file has lost"
+		hint := "move the original file back; or, to continue at the position, " + proceed + ", and the records that the file has lost stay missing"
 		if at.IsZero() || input.Consumes || !p.RestartsAlone() {
 			return hint
 		}

@@ -21,6 +21,11 @@ func FileChanged(read Count) Advice {
 	}
 }
 
+// FileDeleted is for a text file that has gone with unread records. Without a file, its partition would stop again after a reset.
+func FileDeleted(p Partition) string {
+	return "to lose nothing, move the original file back; otherwise create an empty file in its place, and " + p.restart(p.ReplacedCost())
+}
+
 // FinishedFileReplaced is for on_replace: fail. If the output refuses the reset of one partition, that setting is the narrower change.
 func FinishedFileReplaced(p Partition) string {
 	if p.RestartsAlone() {

@@ -10,10 +10,11 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 
-func (l *lab) bucketInput(keys string) string {
-	return fmt.Sprintf(`input: {object_store: {url: "file://%s/in/", format: raw, polling_interval_ms: 50, %s}, %s}`, l.Dir, keys, fileCheck)
+func (l *lab) bucketInput() string {
+	return fmt.Sprintf(`input: {object_store: {url: "file://%s/in/", format: raw, polling_interval_ms: 50}, %s}`, l.Dir, fileCheck)
 }
 
 func TestObjectChanged(t *testing.T) {
@@ -21,7 +22,7 @@ func TestObjectChanged(t *testing.T) {
 	l := newLab(t)
 	out := l.newTable()
 	l.sendFile("in/a.jsonl", fileLines(0, 9, 5))
-	l.writeRoute(l.bucketInput(""), out.output())
+	l.writeRoute(l.bucketInput(), out.output())
 	l.fails("mqbctl run routes.yaml")
 
 	l.sendFile("in/a.jsonl", fileLines(0, 7))
@@ -30,23 +31,29 @@ func TestObjectChanged(t *testing.T) {
 	advised.check(t, compare(numbers(0, 9), out.ids()), tally{lost: 2, twice: 5})
 }
 
+//tier:soak otherwise
 func TestObjectsLate(t *testing.T) {
 	t.Parallel()
-	for name, twice := range map[string]int{"onto itself": 0, "otherwise": 10} {
+	const read = 1030 // a partition remembers 1,024 objects by name
+	for name, twice := range map[string]int{"onto itself": 0, "otherwise": read} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			l := newCluster(t)
 			out := l.newTable()
-			l.sendFile("in/first.jsonl", fileLines(0, 9))
-			l.must("touch -d '1 hour ago' in/first.jsonl")
-			l.apply(l.bucketInput("max_upload_ms: 0"), out.output())
-			out.await(9)
+			store := func(folder, age string, ids []int) {
+				for _, id := range ids {
+					fleettest.Write(t, l.Dir, fmt.Sprintf("%s/%d.jsonl", folder, id), fileLines(id, id))
+				}
 
-			for _, id := range numbers(10, 209) {
-				l.sendFile(fmt.Sprintf("late/%d.jsonl", id), fileLines(id, id))
+				l.must(fmt.Sprintf("touch -d '1 %s ago' %s/* && mkdir -p in && mv %[2]s in/", age, folder))
 			}
 
-			l.must("touch -d '1 day ago' late/* && mv late in/late")
+			early, late := numbers(0, read-1), numbers(read, read+199)
+			store("early", "hour", early)
+			l.apply(l.bucketInput(), out.output())
+			out.await(early...)
+
+			store("late", "day", late)
 			advised := take(t, remedy.ObjectsLate, l.awaitAdvice("late object"))
 			if twice == 0 {
 				advised = advised.between(t, name, ";")
@@ -56,9 +63,9 @@ func TestObjectsLate(t *testing.T) {
 				l.follow(advised)
 			}
 
-			out.await(numbers(10, 209)...)
-			l.sendFile("in/last.jsonl", fileLines(210, 210))
-			advised.check(t, compare(numbers(0, 210), out.await(210)), tally{twice: twice})
+			out.await(late...)
+			l.awaitFileRouteDone()
+			advised.check(t, compare(slices.Concat(early, late), out.ids()), tally{twice: twice})
 		})
 	}
 }

@@ -3,6 +3,8 @@
 package advice
 
 import (
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,8 +41,7 @@ func TestUnfinishedCopyIntoATable(t *testing.T) {
 func TestUnfinishedCopyIntoAFile(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
-	l.sendFile("in.jsonl", fileLines(0, 9))
-	const line = "mqbctl copy in.jsonl out/old.jsonl"
+	const line = "mqbctl copy 'in.jsonl?format=strict_json' out/old.jsonl"
 	l.copyUntilBadLine(line)
 
 	advised := take(t, remedy.CopyUnfinished, l.fails(line))
@@ -68,12 +69,35 @@ func TestUnfinishedCopyFromAQueue(t *testing.T) {
 	advised.check(t, compare(numbers(0, 9), append(written, out.ids()...)), tally{})
 }
 
+func TestCopyOfABackupFolderAdvisesObjectStore(t *testing.T) {
+	t.Parallel()
+	l := newLab(t)
+	l.sendFile("backup/2026/part-t-0000000000-00000000000000000000-00000000000000000000.jsonl",
+		`{"message_id":"01","payload":"{\"id\":7}","metadata":{"mqb.src.faithful":"1"}}`+"\n")
+	restore := func(source string) string {
+		return "mqbctl copy " + source + " 'out.jsonl?format=normal' --faithful --drain"
+	}
+
+	var source string
+	for _, settings := range []string{"", "?format=normal"} {
+		said := l.fails(restore("'file://" + l.Dir + "/backup/" + settings + "'"))
+		if source = regexp.MustCompile(`'object_store:[^']+'`).FindString(said); source == "" {
+			t.Fatal(said)
+		}
+	}
+
+	l.must(restore(strings.Replace(source, "/srv", l.Dir, 1)))
+	if got := fileIDsIn(l.must("mqbctl copy 'out.jsonl?format=normal' -")); !slices.Equal(got, []int{7}) {
+		t.Errorf("the restore has %v", got)
+	}
+}
+
 func TestJoinedFilesChanged(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.sendFile("in/a.jsonl", fileLines(0, 4))
 	l.sendFile("in/b.jsonl", fileLines(5, 6)+"{\n")
-	const line = "mqbctl copy 'in/*.jsonl' out.jsonl"
+	const line = "mqbctl copy 'in/*.jsonl?format=strict_json' out.jsonl"
 	l.fails(line)
 
 	l.sendFile("in/b.jsonl", fileLines(5, 9))

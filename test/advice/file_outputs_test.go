@@ -44,12 +44,13 @@ func TestOutputFileChanged(t *testing.T) {
 	t.Parallel()
 	for name, trial := range map[string]struct {
 		inputKeys, from, to, first string
+		missing                    []int // by the damage
 		want                       tally
 	}{
-		"moved back": {"", "Move the original", ";", "mv original out/old/all.jsonl && mqbctl resume r", tally{}},
-		"position":   {"", "to continue at", ";", "true", tally{lost: 2}},
-		"anew":       {"", "to write the file anew", "", "mv out/old/all.jsonl out/away", tally{twice: 8}},
-		"new path":   {fileDropFolder, "to continue at", "", "sed -i s,out/old,out/new, routes.yaml", tally{lost: 2}},
+		"moved back": {"", "Move the original", ";", "mv original out/old/all.jsonl && mqbctl resume r", nil, tally{}},
+		"position":   {"", "to continue at", ";", "true", []int{8, 9}, tally{}},
+		"anew":       {"", "to write the file anew", "", "mv out/old/all.jsonl out/away", nil, tally{twice: 8}},
+		"new path":   {fileDropFolder, "to continue at", "", "sed -i s,out/old,out/new, routes.yaml", []int{8, 9}, tally{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -69,7 +70,7 @@ func TestOutputFileChanged(t *testing.T) {
 				l.follow(advised)
 			}
 
-			advised.check(t, compare(numbers(0, 19), l.awaitFileIDs("out", 19)), trial.want)
+			advised.check(t, compare(numbers(0, 19), append(l.awaitFileIDs("out", 19), trial.missing...)), trial.want)
 		})
 	}
 }

@@ -193,18 +193,25 @@ func TestOriginalFileIsMovedBack(t *testing.T) {
 
 func TestDeletedFileIsGivenUp(t *testing.T) {
 	t.Parallel()
-	for name, keys := range map[string]string{"log": "", "drop": fileDropFolder} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := newFileStop(t, keys, "file")
-			s.must("rm in/J* && mqbctl resume r")
+	s := newFileStop(t, "", "file")
+	s.must("rm in/J* && mqbctl resume r")
 
-			advised := take(t, remedy.FileChanged, s.awaitAdvice("original file")).between(t, "otherwise", "")
-			s.follow(advised)
-			s.awaitFileRouteDone()
-			advised.check(t, compare(fileStopIDs, s.fileIDs("out")), tally{lost: 5})
-		})
-	}
+	advised := take(t, remedy.FileDeleted, s.awaitAdvice("an empty file")).between(t, "otherwise", "")
+	s.sendFile("in/"+fileName, "")
+	s.follow(advised)
+	s.awaitFileRouteDone()
+	advised.check(t, compare(fileStopIDs, s.fileIDs("out")), tally{lost: 5})
+}
+
+func TestFileDeletedFromADropFolderIsGivenUp(t *testing.T) {
+	t.Parallel()
+	s := newFileStop(t, fileDropFolder, "file")
+	s.must("rm in/J* && mqbctl resume r")
+
+	advised := take(t, remedy.FileChanged, s.awaitAdvice("original file")).between(t, "otherwise", "")
+	s.follow(advised)
+	s.awaitFileRouteDone()
+	advised.check(t, compare(fileStopIDs, s.fileIDs("out")), tally{lost: 5})
 }
 
 // awaitFileRouteDone waits until each partition is at its end, or has retired.
@@ -252,7 +259,7 @@ func newFileLog(t *testing.T, text string) *lab {
 func (l *lab) awaitFileCommit(number int) {
 	l.t.Helper()
 	harness.Eventually(l.t, patience, func() error {
-		if out, _ := l.try("mqbctl checkpoint show r -o json", ""); !strings.Contains(out, fmt.Sprintf(`"%020d"`, number)) {
+		if out, _ := l.try("mqbctl checkpoint show r -o json", ""); !strings.Contains(out, fmt.Sprintf(`"position": "%d"`, number)) {
 			return fmt.Errorf("the position is not %d: %s", number, out)
 		}
 
@@ -320,7 +327,7 @@ func TestFileMayBeLoaded(t *testing.T) {
 	l.writeRoute(input+"}}", l.fileOutput("file", ""))
 	l.must("mqbctl run routes.yaml")
 
-	l.writeRoute(input+", "+fileDropFolder+"}}", l.fileOutput("file", ""))
+	l.writeRoute(input+", delete: true}}", l.fileOutput("file", ""))
 	advised := take(t, remedy.FileMayBeLoaded, l.fails("mqbctl run routes.yaml --position keep"))
 	l.must("cp in/list.parquet in/.new && mv in/.new in/list.parquet && mv in/same.parquet . && mqbctl run routes.yaml")
 	advised.check(t, compare(slices.Concat(numbers(0, 9), numbers(0, 9)), l.fileIDs("out")), tally{twice: 10})

@@ -44,7 +44,12 @@ func (s *Source) listFiles(ctx context.Context, groupsLogs bool) ([]connectors.P
 		}
 
 		if !st.Mode().IsRegular() {
-			return nil, connectors.Permanent(fmt.Errorf("file source: %s is not a regular file", s.Config.Path), "use a pattern such as "+path.Join(s.Config.Path, "*")+" for the files in a directory")
+			hint := "use a pattern such as " + path.Join(s.Config.Path, "*") + " for the files in a directory"
+			if s.Config.ContentFormat().Faithful {
+				hint = fileconfig.BackupFolderHint
+			}
+
+			return nil, connectors.Permanent(fmt.Errorf("file source: %s is not a regular file", s.Config.Path), hint)
 		}
 
 		return []connectors.Partition{s.NewPartition(path.Base(filepath.ToSlash(s.Config.Path)))}, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // claimedFiles is how many rotated files a claim lists. Only the newest ones may yet be written to, or get a
@@ -78,7 +79,7 @@ func (s *Source) identifyLog(ctx context.Context, path, recorded string) (string
 		case len(parseRotated(filepath.Base(path))) > 0:
 			return "", nil // Open knows whether unread records were lost
 		default:
-			return "", disk.GapError(fmt.Errorf("%s was deleted before it was read", path))
+			return "", remedy.Advice(remedy.FileDeleted).Attach(disk.GapError(fmt.Errorf("%s was deleted before it was read", path)))
 		}
 	}
 

@@ -118,10 +118,13 @@ func (l *RotatedLog) openOwn(ctx context.Context) error {
 	return l.openSuccessor(ctx, view)
 }
 
-// adviseOnChange offers to continue at the same record of the file that has the path now. The numbers of a log that
-// was rotated count its earlier files too, so they don't fit.
+// adviseOnChange chooses the advice by what has the path now. The numbers of a log that was rotated count its earlier
+// files too, so they don't fit a new file.
 func (l *RotatedLog) adviseOnChange(gap error, view *logView) error {
-	if gap == nil || view.live == nil || len(l.at.Log.Shapes) > 0 {
+	switch {
+	case gap != nil && view.live == nil:
+		return remedy.Advice(remedy.FileDeleted).Attach(gap)
+	case gap == nil || len(l.at.Log.Shapes) > 0:
 		return gap
 	}
 

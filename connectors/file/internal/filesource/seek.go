@@ -51,6 +51,17 @@ func (s *Source) Seek(ctx context.Context, p connectors.Partition, value string)
 	return s.seekInFile(ctx, p, 0, want)
 }
 
+// HasGap reports whether a run would stop at the stored position, because its file has gone or changed. It takes no file away.
+func (s *Source) HasGap(ctx context.Context, p connectors.Partition, stored checkpoint.Record) bool {
+	at, err := records.ParsePosition(stored.Position)
+	if err != nil || s.IsPipe || IsJoined(p) || fileconfig.TakesFiles(s.Config) && at.AtEnd || stored.Source == "" && stored.Position.IsZero() {
+		return false
+	}
+
+	from := checkpoint.Record{Position: stored.Position, Source: stored.Source}
+	return errors.Is(s.scan(ctx, p, from, func(b *message.Batch) bool { return b.Len() > 0 }), connectors.ErrGap)
+}
+
 // seekTaken seeks in the file that has the name now, since the earlier ones are gone.
 func (s *Source) seekTaken(ctx context.Context, p connectors.Partition, stored checkpoint.Record, want int64) (none message.Position, _ error) {
 	name, err := s.FilePath(p)
