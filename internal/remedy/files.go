@@ -21,7 +21,7 @@ func FileChanged(read Count) Advice {
 	}
 }
 
-// FileDeleted is for a text file that has gone with unread records. Without a file, its partition would stop again after a reset.
+// FileDeleted is for a file that has gone with unread records. Without a file, its partition would stop again after a reset.
 func FileDeleted(p Partition) string {
 	return "to lose nothing, move the original file back; otherwise create an empty file in its place, and " + p.restart(p.ReplacedCost())
 }

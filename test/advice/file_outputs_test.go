@@ -3,9 +3,11 @@
 package advice
 
 import (
-	"slices"
+	"context"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
@@ -115,13 +117,26 @@ func TestPartsAhead(t *testing.T) {
 	}
 }
 
-// newUnfinishedFile returns a route whose node was killed while the spool of its Parquet file had the ids 0 to 9.
+// newUnfinishedFile returns a route whose node was killed while the spool of its Parquet file had the ids 0 to 5.
+// Its input has the ids 0 to 9 from then on.
 func newUnfinishedFile(t *testing.T) *lab {
 	t.Helper()
-	l := newCluster(t)
-	l.sendFile("in/list.jsonl", fileLines(0, 9))
-	l.apply(l.fileInput("*.jsonl", ""), strings.Replace(l.fileOutput("parquet", "old"), "${partition}", "Joe's", 1))
-	l.awaitFileCommit(10)
+	l := newLab(t)
+	l.TTL = 4 * time.Second // the next start waits for the lease
+	fleettest.Start(t, l.Fleet, "n1")
+
+	stalled, release := context.WithCancel(t.Context())
+	defer release()
+
+	input := apiInput(t, func(_ http.ResponseWriter, first int) bool {
+		if first == 6 {
+			<-stalled.Done()
+		}
+
+		return false
+	})
+	l.apply(input, strings.Replace(l.fileOutput("parquet", "old"), "${partition}", "Joe's", 1), "exit_on_empty: true", "checkpoint_interval: 50ms")
+	l.awaitFileCommit(6)
 	l.Kill("n1")
 
 	return l
@@ -130,7 +145,7 @@ func newUnfinishedFile(t *testing.T) *lab {
 func TestFileUnfinished(t *testing.T) {
 	t.Parallel()
 	l := newUnfinishedFile(t)
-	l.sendFile("more.jsonl", fileLines(10, 19))
+	l.sendFile("more.jsonl", fileLines(6, 19))
 	const line = `mqbctl copy more.jsonl "out/old/Joe's.parquet" --append`
 
 	advised := take(t, remedy.FileUnfinished, l.fails(line)).between(t, "otherwise", "")
@@ -138,18 +153,17 @@ func TestFileUnfinished(t *testing.T) {
 	l.must(line)
 
 	counted := compare(numbers(0, 19), l.fileIDs("out"))
-	advised.check(t, tally{twice: counted.twice, deleted: counted.lost}, tally{deleted: 10})
+	advised.check(t, tally{twice: counted.twice, deleted: counted.lost}, tally{deleted: 6})
 }
 
 func TestPreviousFileUnfinished(t *testing.T) {
 	t.Parallel()
 	l := newUnfinishedFile(t)
-	l.must("mv out/old out/hidden && touch out/old")
+	l.must("mv out/old out/hidden && touch out/old") // so that no run finishes the file
 	fleettest.Start(t, l.Fleet, "n1")
-	l.writeRoute(l.fileInput("*.jsonl", ""), l.fileOutput("one", "new"))
-	l.must("mqbctl apply routes.yaml --position keep")
+	l.must("sed -i 's,out/old,out/new,' routes.yaml && mqbctl apply routes.yaml --position keep")
 
 	advised := take(t, remedy.PreviousFileUnfinished, l.awaitAdvice("once more")).between(t, "otherwise", "")
 	l.follow(advised)
-	advised.check(t, compare(numbers(0, 9), slices.Concat(l.awaitFileIDs("out/new", 9), l.fileIDs("out/hidden"))), tally{})
+	advised.check(t, compare(numbers(0, 9), l.awaitFileIDs("out", 9)), tally{})
 }

@@ -203,6 +203,25 @@ func TestDeletedFileIsGivenUp(t *testing.T) {
 	advised.check(t, compare(fileStopIDs, s.fileIDs("out")), tally{lost: 5})
 }
 
+//tier:soak
+func TestDeletedParquetFileIsGivenUp(t *testing.T) {
+	t.Parallel()
+	l := newCluster(t)
+	out := l.newTable()
+	harness.SQLiteExec(t, out.path, "DROP TABLE t; CREATE TABLE t (id integer CHECK (id < 5))")
+	l.sendFile("list.jsonl", fileLines(0, 9))
+	l.must("mqbctl copy list.jsonl in/list.parquet")
+	l.apply(fmt.Sprintf("input: {file: {path: %q, format: parquet}}", filepath.Join(l.Dir, "in/*.parquet")), out.output(), "batch_size: 5")
+	l.awaitAdvice("dlq")
+	l.must("rm in/list.parquet && mqbctl resume r")
+
+	advised := take(t, remedy.FileDeleted, l.awaitAdvice("an empty file")).between(t, "otherwise", "")
+	l.sendFile("in/list.parquet", "")
+	l.follow(advised)
+	l.awaitFileRouteDone()
+	advised.check(t, compare(numbers(0, 9), out.ids()), tally{lost: 5})
+}
+
 func TestFileDeletedFromADropFolderIsGivenUp(t *testing.T) {
 	t.Parallel()
 	s := newFileStop(t, fileDropFolder, "file")

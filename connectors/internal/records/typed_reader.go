@@ -236,7 +236,7 @@ func (r *TypedReader) openFile() (err error) {
 	}
 
 	if errors.Is(err, fs.ErrNotExist) {
-		return disk.GapError(fmt.Errorf("%s was deleted before it was read to its end: the position is record %d", r.path, r.position.Record))
+		return remedy.Advice(remedy.FileDeleted).Attach(disk.GapError(fmt.Errorf("%s was deleted before it was read to its end: the position is record %d", r.path, r.position.Record)))
 	} else if err != nil {
 		return err
 	}

@@ -518,16 +518,24 @@ func (o *copyOptions) buildSpec(id string, types route.Types) (*route.Spec, erro
 var loadMode = regexp.MustCompile(`[?&]load_mode=(atomic_append|replace)\b`)
 
 // hideRouteName removes the generated route name of a copy from an error, since the user does
-// not know it.
+// not know it. Commands keep the name, because they need it.
 func hideRouteName(err error, id string) error {
 	if err == nil {
 		return nil
 	}
 
 	e := *api.AsError(err)
-	r := strings.NewReplacer("route "+id+": ", "", "route "+id+" ", "", id+" ", "")
-	e.Message = r.Replace(e.Message)
-	e.Details = lists.Map(e.Details, r.Replace)
+	mention := regexp.MustCompile("`mqbctl [^`]+`|route " + id + ":? |" + id + " ")
+	hide := func(text string) string {
+		return mention.ReplaceAllStringFunc(text, func(found string) string {
+			if found[0] == '`' {
+				return found
+			}
+
+			return ""
+		})
+	}
+	e.Message, e.Details = hide(e.Message), lists.Map(e.Details, hide)
 
 	return &e
 }
