@@ -388,7 +388,7 @@ func TestRegressedRecordSaysWhichPart(t *testing.T) {
 	in := seal(t, w, 0, 10)
 	must(t, w.Publish(t.Context(), in))
 	_, err := tryWriter(t, dir, "raw", ordersClaim(2))
-	if !errors.Is(err, checkpoint.ErrRegressed) || connectors.Classify(err) != connectors.ClassRegressed || !strings.Contains(err.Error(), in.Name) || !strings.Contains(err.Error(), "record 10") {
+	if !errors.Is(err, checkpoint.ErrRegressed) || connectors.Classify(err) != connectors.ClassRegressed || !strings.Contains(err.Error(), in.Name) || !strings.Contains(err.Error(), "ends at record 9") {
 		t.Fatal(err)
 	}
 }

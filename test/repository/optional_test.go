@@ -27,6 +27,7 @@ var otherInterfaces = []string{
 	"catalog.divider",                                                                  // only files and buckets are divided by their settings
 	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
 	"changes.unkeyedNamer", "delivery.deliveryNamer", // only the built-in inputs name their records
+	"catalog.gapFinder",  // only files find a gap when they are read, and not in Identify
 	"idle.Keeper",        // only files can be deleted under a sleeping partition
 	"parts.managedPlace", // only the built-in places have an index
 	"throttle.Pacer",     // only the limiter sets a pace
