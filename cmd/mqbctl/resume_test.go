@@ -24,7 +24,7 @@ func TestACopyWithoutResumeKeepsThePositionOfOneThatWasCutShort(t *testing.T) {
 	args := []string{"copy", in + holdable, out, "--data-dir", filepath.Join(dir, "state")}
 	for range 2 {
 		r := mqbctl(t, "", args...)
-		if r.code != 5 || !strings.Contains(r.err, "continue it with --resume") || !strings.Contains(r.err, "--no-resume") {
+		if r.code != 5 || !strings.Contains(r.err, "continue it with --resume") || !strings.Contains(r.err, "another DST") {
 			t.Fatalf("%+v", r)
 		}
 	}
