@@ -25,6 +25,8 @@ type moveCost struct {
 	skipped, repeated remedy.Count
 	// replaced has the partitions whose input was created again.
 	replaced []string
+	// reusesIDs means that the new records of these partitions would be dropped as repeats.
+	reusesIDs bool
 }
 
 // MoveCost says which records a move would skip or repeat, in words that follow "This". value is that of SetPosition,
@@ -81,6 +83,7 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		whole.ID = cost.replaced[0]
 	}
 
+	cost.reusesIDs = len(partitions) > 0 && whole.DropsKnownIDs()
 	return cost.describe(whole, nameMoved(name, partitions)), nil
 }
 
@@ -155,6 +158,10 @@ func (m moveCost) describe(replaced remedy.Partition, moved string) string {
 	var parts []string
 	if len(m.replaced) > 0 {
 		parts = append(parts, replaced.ReplacedCost())
+	}
+
+	if len(m.replaced) > 0 && m.reusesIDs {
+		parts = append(parts, remedy.ReusedIDsCost)
 	}
 
 	if m.skipped != 0 {

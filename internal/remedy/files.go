@@ -17,19 +17,19 @@ func FileChanged(read Count) Advice {
 				wording.Count(int64(read), "record"), p.set(fmt.Sprint(read)))
 		}
 
-		return hint + "otherwise " + p.restart(p.ReplacedCost())
+		return hint + "otherwise " + p.renumber(p.ReplacedCost())
 	}
 }
 
 // FileDeleted is for a file that has gone with unread records. Without a file, its partition would stop again after a reset.
 func FileDeleted(p Partition) string {
-	return "to lose nothing, move the original file back; otherwise create an empty file in its place, and " + p.restart(p.ReplacedCost())
+	return "to lose nothing, move the original file back; otherwise create an empty file in its place, and " + p.renumber(p.ReplacedCost())
 }
 
 // FinishedFileReplaced is for on_replace: fail. If the output refuses the reset of one partition, that setting is the narrower change.
 func FinishedFileReplaced(p Partition) string {
-	if p.RestartsAlone() {
-		return "to read the file that has the name now, " + p.restart(p.ReplacedCost())
+	if p.rewindsAlone() {
+		return "to read the file that has the name now, " + p.renumber(p.ReplacedCost())
 	}
 
 	return "to read the file that has the name now, set on_replace: warn and run " + mqbctl("apply", "FILE", "--position", "keep") +
@@ -38,12 +38,12 @@ func FinishedFileReplaced(p Partition) string {
 
 // RotatedFileLost is for a log whose rotated file has gone or is cut off.
 func RotatedFileLost(p Partition) string {
-	return "to lose nothing, put the whole file back; otherwise " + p.restart(restartedLogCost)
+	return "to lose nothing, put the whole file back; otherwise " + p.renumber(restartedLogCost)
 }
 
 // RotatedFileUnmatched is for a file that may be a rotated copy of a log, and that no partition reads.
 func RotatedFileUnmatched(p Partition) string {
-	return "to read it, let path match it and run " + mqbctl("apply", "FILE", "--position", "keep") + "; otherwise " + p.restart(restartedLogCost)
+	return "to read it, let path match it and run " + mqbctl("apply", "FILE", "--position", "keep") + "; otherwise " + p.renumber(restartedLogCost)
 }
 
 const restartedLogCost = "skips the unread records of all rotated files that are gone or that path doesn't match, and reads the other files of the log again"

@@ -18,7 +18,7 @@ func RecordsExpired(p Partition, missing Count) string {
 
 // InputReplaced is for a topic, stream, table or file that was created again. noun is one of these words.
 func InputReplaced(p Partition, noun string) string {
-	return "to continue with the new " + noun + ", " + p.restart(p.ReplacedCost())
+	return "to continue with the new " + noun + ", " + p.renumber(p.ReplacedCost())
 }
 
 // ReplacedCost is the cost of a reset if the position belongs to an input that is gone.
@@ -26,20 +26,26 @@ func (p Partition) ReplacedCost() string {
 	return "skips what was unread in the old " + p.name() + ", and reads the new one from its start, also records that the output has already"
 }
 
+// ReusedIDsCost is what a reset of some partitions adds to ReplacedCost, if the route DropsKnownIDs.
+const ReusedIDsCost = "keeps the ids of the old records, so the route takes new records for repeats and loses them, unless all partitions start again"
+
 // LogRewound is for a log that has lost records that were read, as after a restore. Nothing shows where its new records
 // begin. left is the number of records that it has now.
 func LogRewound(p Partition, left Count) string {
-	advice := "to miss none of its new records, " + p.restart(left.Repeats(p.name()))
-	if p.RestartsAlone() && p.Spec.InputCapabilities().Timed {
+	advice := "to miss none of its new records, " + p.renumber(left.Repeats(p.name()))
+	if p.rewindsAlone() && p.Spec.InputCapabilities().Timed {
 		advice += "; if you know the TIME at which the log lost its end, " + p.set("TIME") + " continues from there instead"
 	}
 
 	return advice
 }
 
+// rewindsAlone reports whether the partition can go back to numbers that have other records now.
+func (p Partition) rewindsAlone() bool { return p.RestartsAlone() && !p.DropsKnownIDs() }
+
 // LogCut is for a log whose server knows the offset from which it has lost records that were read.
 func LogCut(p Partition, offset int64) string {
-	if !p.RestartsAlone() { // such an output can't go back either
+	if !p.rewindsAlone() {
 		return LogRewound(p, Unknown)
 	}
 
@@ -48,7 +54,7 @@ func LogCut(p Partition, offset int64) string {
 
 // PositionUnusable is for a stored position that the input can't continue from, such as a damaged one.
 func PositionUnusable(p Partition) string {
-	return "to continue without this position, " + p.restart(Unknown.Repeats(p.name()))
+	return "to continue without this position, " + p.renumber(Unknown.Repeats(p.name()))
 }
 
 // QueueWasStream is for a position that was stored while the route took a RabbitMQ stream for a queue.

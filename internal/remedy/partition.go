@@ -64,6 +64,29 @@ func (p Partition) restart(cost string) string {
 		return "run " + mqbctl("checkpoint", "reset", p.Spec.Name, "--partition", p.ID) + ", which " + cost
 	}
 
+	return p.restartRoute(cost)
+}
+
+// renumber is restart for an input that may have other records at the numbers that were read.
+func (p Partition) renumber(cost string) string {
+	if p.DropsKnownIDs() {
+		return p.restartRoute(cost)
+	}
+
+	return p.restart(cost)
+}
+
+// DropsKnownIDs reports whether the route may drop a record that has the id of an earlier one. An id is made of the series,
+// the partition and the number. So other records at the same numbers need a new series, which only the whole route can get.
+func (p Partition) DropsKnownIDs() bool {
+	deduplicates := func(step route.Middleware) bool { return step.Capabilities().Remembers && step.Capabilities().Drops }
+	sink := p.Spec.Output.SinkCapabilities()
+
+	// A schemaless output names its documents by the id.
+	return sink.Repeat == route.RepeatByKey || sink.Schemaless || slices.ContainsFunc(slices.Concat(p.Spec.Input.Middlewares, p.Spec.Output.Middlewares), deduplicates)
+}
+
+func (p Partition) restartRoute(cost string) string {
 	if p.ID != "" {
 		cost += "; it also " + Unknown.Repeats("any other partition")
 	}
