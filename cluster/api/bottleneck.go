@@ -41,7 +41,7 @@ const (
 
 var waitedFor = [len(bottleneck.Kinds)]string{
 	bottleneck.Input: "its input", bottleneck.Steps: "its steps", bottleneck.Output: "its output",
-	bottleneck.Connection: "a connection to its database", bottleneck.Memory: "memory", bottleneck.Limiter: "its limiter",
+	bottleneck.Connection: "a connection to its database", bottleneck.Memory: bottleneck.Memory.String(), bottleneck.Limiter: "its limiter",
 }
 
 // routeBacklog is what the nodes report about a route that is behind.
