@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"
@@ -243,9 +245,14 @@ func (r *refuser) rejectRecord(positions message.Positioner, msg *message.Messag
 		}
 	}
 
+	place := r.recordPlace(positions, msg)
+	if r.Claim.Spec.OnError == route.OnErrorDrop {
+		place = r.withoutHiddenValues(place)
+	}
+
 	stop := r.Claim.Reject(context.Background(), connectors.BadRecord{
 		Ordinal: ordinal,
-		Place:   r.recordPlace(positions, msg),
+		Place:   place,
 		Err:     err,
 		Payload: payload,
 	})
@@ -269,6 +276,21 @@ func (r *refuser) recordPlace(positions message.Positioner, msg *message.Message
 	return cmp.Or(recordname.InRun(partition, r.Claim.Epoch, msg.Ordinal), fmt.Sprintf("%s record with the ordinal %d", partition, msg.Ordinal))
 }
 
+// withoutHiddenValues is for a name that is stored, in a dead letter or in the log of drops. The name has the key that
+// the input has read, and a step may be there to mask or remove that key.
+func (r *refuser) withoutHiddenValues(place string) string {
+	steps := steppath.Middlewares(r.Claim.Spec)
+	if r.DeadLetters != nil && r.DeadLetters.Endpoint != nil {
+		steps = append(steps, r.DeadLetters.Endpoint.Middlewares...)
+	}
+
+	if slices.ContainsFunc(steps, func(step route.Middleware) bool { return step.Capabilities().Edits }) {
+		return recordname.WithoutValues(place)
+	}
+
+	return place
+}
+
 // copyDeadLetter makes a dead letter of message i.
 func (r *refuser) copyDeadLetter(batch *message.Batch, i int, err error, verdict bool) deadLetter {
 	err = r.hintAtRegistry(err, wire.LooksEncoded(batch, i))
@@ -285,7 +307,8 @@ func (r *refuser) countLetter(letter *deadLetter) {
 }
 
 func (r *refuser) newLetter(batch *message.Batch, i int, reason string) deadLetter {
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.recordPlace(batch.Positions, batch.Msg(i)), cause: reason, entry: r.entries.End,
+	place := r.withoutHiddenValues(r.recordPlace(batch.Positions, batch.Msg(i)))
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: place, cause: reason, entry: r.entries.End,
 		idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	return letter

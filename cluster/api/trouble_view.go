@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -194,10 +195,13 @@ func (f *troubleFinder) trouble(name string, about About, rows []Lease) *Trouble
 	return trouble
 }
 
+var quotedCommand = regexp.MustCompile("`mqbctl [^`]+`")
+
 // countOtherRemedies counts the partitions that need a command of their own.
 func countOtherRemedies(findings []*finding, chief *finding) (count int) {
+	advised := quotedCommand.FindAllString(chief.Hint, -1)
 	for _, found := range findings {
-		if found.Hint != chief.Hint && strings.Contains(found.Hint, "`mqbctl ") {
+		if commands := quotedCommand.FindAllString(found.Hint, -1); commands != nil && !slices.Equal(commands, advised) {
 			count++
 		}
 	}

@@ -103,15 +103,12 @@ func (c *Catalog) addMove(ctx context.Context, cost *moveCost, spec *route.Spec,
 	}
 
 	switch {
-	case !isKnown:
+	case !isKnown && value == "earliest":
 		cost.repeated = remedy.Unknown
-		if value != "earliest" {
-			cost.skipped = remedy.Unknown
-		}
-	case from.IsZero(): // nothing was written, but the offset of a group may be before the oldest record
-		if value != "earliest" || spec.InputCapabilities().StartsAtGroup && cl.Record.Source != "" {
-			cost.skipped = remedy.Unknown
-		}
+	case !isKnown:
+		cost.skipped, cost.repeated = remedy.Unknown, remedy.Unknown
+	case from.IsZero() && (value != "earliest" || spec.InputCapabilities().StartsAtGroup && cl.Record.Source != ""):
+		cost.skipped = remedy.Unknown // nothing was written, but the offset of a group may be before the oldest record
 	case to.Compare(from) > 0:
 		cost.skipped = cost.skipped.Plus(countBetween(from, to))
 	case to.Compare(from) < 0:

@@ -1,7 +1,10 @@
 package httpbulk
 
 import (
+	"encoding/json"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -42,7 +45,26 @@ func (b *batchPlaces) nameRecord(i int, after place) string {
 		return fmt.Sprintf("%s record %d", path, taken+1)
 	case b.from.Cursor == "null":
 		return fmt.Sprintf("%s record %d of the first page", path, taken+1)
+	case paging == byURL:
+		return fmt.Sprintf("%s record %d of %s", path, taken+1, namePage(b.from.Cursor))
 	}
 
 	return fmt.Sprintf("%s record %d of a page, at %.200s", path, taken+1, route.MaskURL(strings.Trim(b.from.Cursor, `"`)))
+}
+
+// pageParameter matches a parameter whose value is a small number, such as a page or an offset.
+var pageParameter = regexp.MustCompile(`^\w{1,32}=\d{1,7}$`)
+
+// namePage leaves out most of a link. It may repeat the query of the first request, which can have a secret under any name.
+func namePage(cursor string) string {
+	var link string
+	_ = json.Unmarshal([]byte(cursor), &link) // any other cursor has no parameters
+	_, query, _ := strings.Cut(link, "?")
+
+	numbers := slices.DeleteFunc(strings.Split(query, "&"), func(parameter string) bool { return !pageParameter.MatchString(parameter) })
+	if len(numbers) == 0 {
+		return "a later page"
+	}
+
+	return "the page with " + strings.Join(numbers, "&")
 }

@@ -6,6 +6,7 @@ package recordname
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -46,6 +47,12 @@ func InRun(partition string, epoch uint64, ordinal int64) string {
 
 	return ""
 }
+
+// valuesInName matches the part of a name that is taken from the record.
+var valuesInName = regexp.MustCompile(`(?s), (.* = |key |\w+ id |at |position ).*`)
+
+// WithoutValues returns a name without the key or id of its record.
+func WithoutValues(name string) string { return valuesInName.ReplaceAllString(name, "") }
 
 // Row returns a name such as "orders, shop = 3, id = 17".
 func Row(table string, columns, values []string) string {

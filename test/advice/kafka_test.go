@@ -128,6 +128,10 @@ func TestKafkaRecordsExpiredBetweenTwoRuns(t *testing.T) {
 
 	in.send(0, 20)
 	in.broker.DeleteRecords(t, in.name, 0, 110)
+	if summary := l.fails(run + " -o json 2>/dev/null"); !strings.Contains(summary, "earliest --data-dir 'my state'`") {
+		t.Errorf("the command in the summary would go to a cluster: %s", summary)
+	}
+
 	advised := take(t, remedy.RecordsExpired, lastAdvice(l.fails(run)))
 	l.follow(advised)
 	l.must(run)

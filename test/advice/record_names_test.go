@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -281,8 +282,40 @@ func TestNamesSurviveStepsAndOutputs(t *testing.T) {
 
 			said, _ := l.try("mqbctl run routes.yaml", "")
 			letters, _ := os.ReadFile(filepath.Join(l.Dir, "dead.jsonl"))
-			if !strings.Contains(said, "t, id = 20: ") && !bytes.Contains(letters, []byte(`"mqb.dlq.place":"t, id = 20"`)) || bytes.Count(letters, []byte("\n")) > 1 {
+			// A letter has only the table, since the steps might hide the key.
+			if !strings.Contains(said, "t, id = 20: ") && !bytes.Contains(letters, []byte(`"mqb.dlq.place":"t"`)) || bytes.Count(letters, []byte("\n")) > 1 {
 				t.Errorf("the row is not named by its key:\n%s%s", said, letters)
+			}
+		})
+	}
+}
+
+func TestStoredNamesHaveNoKeyThatAStepHides(t *testing.T) {
+	t.Parallel()
+	const mask, dlq = "mask: {fields: [email]}", "dlq: {endpoint: {file: {path: dead.jsonl}}}"
+	for title, c := range map[string]struct {
+		inputSteps, outputSteps, more string
+		isNamed                       bool
+	}{
+		"no step":       {"", dlq, "", true},
+		"input":         {mask, dlq, "", false},
+		"dlq":           {"", "dlq: {endpoint: {file: {path: dead.jsonl}, steps: [" + mask + "]}}", "", false},
+		"drop":          {"", "", "on_error: drop", true},
+		"drop and mask": {mask, "", "on_error: drop", false},
+	} {
+		t.Run(title, func(t *testing.T) {
+			t.Parallel()
+			l := newLab(t)
+			harness.SQLiteExec(t, filepath.Join(l.Dir, "in.db"), "CREATE TABLE u (email text PRIMARY KEY, n integer); INSERT INTO u VALUES ('ann@example.org', -1)")
+			harness.SQLiteExec(t, filepath.Join(l.Dir, "out.db"), "CREATE TABLE u (email text, n integer CHECK (n > 0))")
+			l.writeRoute("exit_on_empty: true", c.more,
+				"input: {sqlx: {url: 'sqlite://in.db', table: u, cursor_column: email}, steps: ["+c.inputSteps+"]}",
+				"output: {sqlx: {url: 'sqlite://out.db', table: u, columns: auto}, steps: ["+c.outputSteps+"]}")
+
+			stored := l.must("mqbctl run routes.yaml --log-level warn; cat dead.jsonl || true")
+			place := regexp.MustCompile(`place\W+u\b.{0,30}`).FindString(stored)
+			if place == "" || strings.Contains(place, "ann@") != c.isNamed {
+				t.Errorf("the place is %q in:\n%s", place, stored)
 			}
 		})
 	}

@@ -67,7 +67,7 @@ func withLocalPositions(dir string, use func(positionStore) error) error {
 func describeCost(ctx context.Context, store positionStore, route string, req api.CostRequest) string {
 	result, err := store.MoveCost(ctx, route, req)
 	if err != nil {
-		return "Records are skipped or written again, and mqb can't count them."
+		return "mqb can't tell which records this skips or repeats."
 	}
 
 	return result.Cost

@@ -17,13 +17,13 @@ type adviceWriter struct {
 	run remedy.LocalRun
 }
 
-func (j Job) newAdviceWriter(out io.Writer) adviceWriter {
+func (j Job) localRun() remedy.LocalRun {
 	run := remedy.LocalRun{DataDir: cmp.Or(j.Options.DataDir, "."), File: j.Name}
 	if j.Hidden != "" {
 		run.File = ""
 	}
 
-	return adviceWriter{out, run}
+	return run
 }
 
 // Write implements io.Writer.

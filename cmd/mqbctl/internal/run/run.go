@@ -133,7 +133,7 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	scr := cli.NewScreen(c.Err)
 	inner := *c
 	c = &inner
-	advice := j.newAdviceWriter(scr)
+	advice := adviceWriter{scr, j.localRun()}
 	defer func() { err = advice.rewriteError(err) }()
 
 	c.Err = advice

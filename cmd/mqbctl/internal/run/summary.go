@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/lease"
 )
@@ -177,6 +178,7 @@ func (s Summary) firstError() string {
 
 // reportResult prints the summary and returns an error if the run is incomplete.
 func (l *LocalRun) reportResult(s Summary, end endReason) error {
+	s.Errors = lists.Map(s.Errors, l.localRun().Rewrite)
 	err := l.Print(s, func(w io.Writer) {
 		if s.Read == 0 && len(s.Errors) > 0 {
 			return // the error says enough
