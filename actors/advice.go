@@ -9,31 +9,27 @@ import (
 	"github.com/mqbridge/mqb/internal/version"
 )
 
-// advise adds the hint that names the route and the partition, if a connector has attached a remedy.Advice.
-func (c *claimedRun) advise(err error, partition string) error {
-	if c.rt == nil {
+// addAdvice gives a way out to an error that stops a partition at its position. It completes a remedy.Advice of a connector,
+// and leaves any other hint alone. rt is nil if the run has failed before it had one.
+func (a *attempt) addAdvice(err error, rt *runtime) error {
+	if err == nil || rt == nil {
 		return err
 	}
 
-	_, canSeek := connectors.As[connectors.Seeker](c.rt.source)
-	return remedy.Partition{Spec: c.rt.spec, ID: partition, CanSeek: canSeek}.Advise(err)
-}
-
-// addAdvice gives a way out to an error that stops a partition at its position, unless the connector has named one.
-func (a *attempt) addAdvice(err error) error {
-	if err == nil || fault.HasHint(err) || a.route.Spec == nil || a.route.Spec.InputCapabilities().Direct {
+	_, canSeek := connectors.As[connectors.Seeker](rt.source)
+	partition := remedy.Partition{Spec: rt.spec, ID: a.want.Partition.ID, CanSeek: canSeek}
+	if err = partition.Advise(err); fault.HasHint(err) || rt.spec.InputCapabilities().Direct {
 		return err
 	}
 
-	if advice := a.adviseOn(err); advice != "" {
+	if advice := a.adviseOn(err, partition); advice != "" {
 		return fault.WithHint(err, advice)
 	}
 
 	return err
 }
 
-func (a *attempt) adviseOn(err error) string {
-	partition := a.remedyPartition()
+func (a *attempt) adviseOn(err error, partition remedy.Partition) string {
 	if refused, ok := errors.AsType[*fault.RecordError](err); ok {
 		switch refused.State {
 		case fault.RecordIsOlder:
@@ -64,8 +60,4 @@ func (a *attempt) adviseOn(err error) string {
 	}
 
 	return ""
-}
-
-func (a *attempt) remedyPartition() remedy.Partition {
-	return remedy.Partition{Spec: a.route.Spec, ID: a.want.Partition.ID}
 }

@@ -125,7 +125,7 @@ func (a *attempt) runAlone(ctx context.Context, work func(*attempt, context.Cont
 func (a *attempt) runToEnd(ctx context.Context) (out outcome) {
 	a.view.input.Store(nil)
 	out.secrets = a.route.Spec.SecretsVersion()
-	out.err = panics.Guard(func() error { return a.addAdvice(a.acquireAndRun(ctx, &out)) })()
+	out.err = panics.Guard(func() error { return a.acquireAndRun(ctx, &out) })()
 	if out.class = connectors.Classify(out.err); out.class == connectors.ClassBug {
 		// Connectors mask their errors, but a panic passes that by.
 		out.err = fault.Reword(out.err, func(text string) string { return a.route.Spec.MaskText(text) })
@@ -327,7 +327,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) (err e
 	started := time.Now()
 	c := &claimedRun{endTurn: endTurn}
 	defer c.close()
-	defer func() { err = c.advise(err, a.want.Partition.ID) }()
+	defer func() { err = a.addAdvice(err, c.rt) }()
 	if err := a.claimGeneration(opening, c); err != nil {
 		return err
 	}

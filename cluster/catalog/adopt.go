@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/restored"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -112,6 +113,8 @@ type claim struct {
 	mark         *lease.Claimed
 	markRevision int64
 	isBehind     bool // see restored.IsBehind
+	// ofRoute is the position of the route in this partition, if its input has positions.
+	ofRoute *message.Position
 }
 
 func markLegsBehind(claims []claim) {
@@ -124,6 +127,7 @@ func markLegsBehind(claims []claim) {
 
 	for i, cl := range claims {
 		record := ofRoute[cl.Partition]
+		claims[i].ofRoute = &record.Position
 		claims[i].isBehind = slices.ContainsFunc(record.Legs, func(leg checkpoint.Leg) bool {
 			return leg.Record == cl.Leg && restored.IsBehind(record, leg, cl.Record)
 		})
@@ -235,7 +239,7 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, source route.SourceC
 	if mark := cl.mark; mark != nil {
 		resumes := "resumes from the older record: it " + remedy.AdoptsOlder
 		if cl.Leg != route.LegOut {
-			resumes = "resumes where the route is: it " + remedy.AdoptsRoutePosition + ", unless you have moved the partition back"
+			resumes = "resumes where the route is: it " + cl.describeLegLoss(source)
 		} else if cl.hasLostPosition() {
 			resumes = describeLateStart(entry, source, partition)
 		}
@@ -272,6 +276,18 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, source route.SourceC
 
 	return &Adoption{Partition: cl.Partition, Leg: cl.Leg, Record: rec,
 		Finding: strings.Join(why, "; "), Action: strings.Join(then, "; ")}, nil
+}
+
+// describeLegLoss says what one of several outputs misses if it resumes at the position of the route.
+func (cl claim) describeLegLoss(source route.SourceCapabilities) string {
+	switch {
+	case cl.ofRoute != nil && cl.Record.Position.Compare(*cl.ofRoute) >= 0:
+		return "loses nothing, since the route is not ahead of this output"
+	case cl.ofRoute == nil || source.Versioned: // the numbers of a database's log aren't counts
+		return remedy.Unknown.SkipsLost()
+	}
+
+	return countBetween(cl.Record.Position, *cl.ofRoute).SkipsLost() + ", unless you move the partition back first"
 }
 
 // hasLostPosition reports whether the record of a partition is missing, or went back to before its first position.

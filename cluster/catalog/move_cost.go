@@ -27,6 +27,8 @@ type moveCost struct {
 	replaced []string
 	// reusesIDs means that the new records of these partitions would be dropped as repeats.
 	reusesIDs bool
+	// legsSkipRepeats means that each of several outputs keeps its own position.
+	legsSkipRepeats bool
 }
 
 // MoveCost says which records a move would skip or repeat, in words that follow "This". value is that of SetPosition,
@@ -83,6 +85,7 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		whole.ID = cost.replaced[0]
 	}
 
+	cost.legsSkipRepeats = len(partitions) > 0 && value != "" && def.isComposed()
 	cost.reusesIDs = len(partitions) > 0 && whole.DropsKnownIDs()
 	return cost.describe(whole, nameMoved(name, partitions)), nil
 }
@@ -165,12 +168,14 @@ func (m moveCost) describe(replaced remedy.Partition, moved string) string {
 		parts = append(parts, m.skipped.Skips(moved))
 	}
 
-	if m.repeated != 0 {
+	if m.repeated != 0 && m.legsSkipRepeats {
+		parts = append(parts, "gives each output the records of "+moved+" that it lacks")
+	} else if m.repeated != 0 {
 		parts = append(parts, m.repeated.Repeats(moved))
 	}
 
 	if parts == nil {
-		return "neither loses nor repeats a record"
+		return "keeps the position, so all records before it count as written"
 	}
 
 	return strings.Join(parts, "; it also ")

@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/fault"
 	"github.com/mqbridge/mqb/internal/remedy"
 )
@@ -47,6 +49,16 @@ func (r *reader) explainOutOfRange(ctx context.Context) error {
 	// The log may have lost its end and grown again. So the reader must not just continue.
 	err = fmt.Errorf("offset %d was not in the log: %w: %w", r.fetch.offset, kerr.OffsetOutOfRange, connectors.ErrGap)
 	return r.wrapError("fetch", fault.WithHint(err, remedy.LogRewound(r.remedyPartition(), remedy.Count(log.end-log.start))))
+}
+
+// missingPartitionError is retried, since a broker may not know a new partition yet.
+func (r *reader) missingPartitionError() error {
+	missing := cause.Cause{Kind: cause.Missing, Object: cause.Named("partition", r.claim.Partition.ID)}
+	return &connectors.Error{
+		Class: connectors.ClassRetryable,
+		Err:   cause.Mark(errors.New("the topic has no partition of this number"), missing),
+		Hint:  remedy.PartitionGone(r.remedyPartition(), int64(r.partition)+1),
+	}
 }
 
 // replacedError is the gap of a topic that has another id. evidence may be "".

@@ -57,7 +57,7 @@ func (r *reader) findStart(ctx context.Context) error {
 	}
 
 	if _, ok := topic.leaders[r.partition]; !ok {
-		return r.wrapError("open", errNoPartition)
+		return r.wrapError("open", r.missingPartitionError())
 	}
 
 	log, err := r.source.logBounds(ctx, topic.withEpoch(r.location()))

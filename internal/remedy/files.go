@@ -11,9 +11,9 @@ import (
 // of its records that are done, or Unknown. A corrected file usually begins with these.
 func FileChanged(read Count) Advice {
 	return func(p Partition) string {
-		hint := "to lose nothing, move the original file back, and give a new one another name; "
+		hint := "to lose nothing, move the original file back (a copy of it is refused), and give a new one another name; "
 		if read > 0 && p.CanSeek {
-			hint = fmt.Sprintf("if the new file begins with the %s that mqb has read, run %s to continue there; or move the original file back; ",
+			hint = fmt.Sprintf("if the new file begins with the %s that mqb has read, run %s to continue there; or move the original file back, not a copy; ",
 				wording.Count(int64(read), "record"), p.set(fmt.Sprint(read)))
 		}
 
@@ -23,7 +23,7 @@ func FileChanged(read Count) Advice {
 
 // FileDeleted is for a file that has gone with unread records. Without a file, its partition would stop again after a reset.
 func FileDeleted(p Partition) string {
-	return "to lose nothing, move the original file back; otherwise create an empty file in its place, and " + p.renumber(p.ReplacedCost())
+	return "to lose nothing, move the original file back, not a copy; otherwise create an empty file in its place, and " + p.renumber(p.ReplacedCost())
 }
 
 // FinishedFileReplaced is for on_replace: fail. If the output refuses the reset of one partition, that setting is the narrower change.

@@ -3,6 +3,7 @@ package remedy
 import (
 	"strconv"
 
+	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -74,3 +75,9 @@ func StartAtTime(p Partition, since string) string {
 
 // MovesToTime is the cost of a move to a time, if the input can't count its records.
 const MovesToTime = "skips the unread records before that time, and reads those after it again"
+
+// PartitionGone is for a topic that lacks a partition which the route has.
+func PartitionGone(p Partition, needed int64) string {
+	return "if the topic was created again with fewer partitions, give it " + wording.Count(needed, "partition") + ", which loses nothing; otherwise " +
+		Partition{Spec: p.Spec}.restart(Unknown.Repeats("all its topics"))
+}

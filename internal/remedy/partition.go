@@ -13,7 +13,7 @@ import (
 type Partition struct {
 	Spec *route.Spec
 	ID   string
-	// CanSeek means that the input accepts mqbctl checkpoint set. Only an Advice needs it.
+	// CanSeek means that the input accepts mqbctl checkpoint set. Only a run knows that.
 	CanSeek bool
 }
 

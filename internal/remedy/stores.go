@@ -1,10 +1,19 @@
 package remedy
 
+import (
+	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/route"
+)
+
 // adopt returns the command that accepts the positions of the route.
 func (p Partition) adopt() string { return mqbctl("checkpoint", "adopt", p.Spec.Name) }
 
 // StoreRestored is for a stored position that is older than one that a run has seen.
 func StoreRestored(p Partition) string {
+	if p.Spec.InputCapabilities().HoldsLog {
+		return "restore the newer store; otherwise run " + p.adopt() + ", and since the source has released that part of its log, the route then says how to get the lost changes"
+	}
+
 	return "restore the newer store; or continue from the older position with " + p.adopt() + ", which " + AdoptsOlder
 }
 
@@ -23,17 +32,28 @@ func RecordDamaged(p Partition) string {
 }
 
 // OutputRestored is for one of several outputs whose store went back. position is where that output is now, or "".
+// The command adopt takes all partitions, so it must come after the last move.
 func OutputRestored(p Partition, position string) string {
 	advice := "restore the newer store of this output; or "
-	if position != "" {
-		advice += "give it the records that it has lost with " + p.set(position) + " and then " + p.adopt() + ", which leaves the other outputs alone; or "
+	switch input := p.Spec.InputCapabilities(); {
+	case position != "" && p.CanSeek && !input.Versioned:
+		advice += "to give only this output the records that it has lost, run " + p.set(position) +
+			", then the same advice for each other partition that has stopped, and only after the last one " + p.adopt() + "; or "
+	case input.Resume == route.ResumeAtPosition && input.Start == "":
+		advice += StartOver(Partition{Spec: p.Spec}) + "; or "
 	}
 
-	return advice + "run only " + p.adopt() + ", which " + AdoptsRoutePosition
+	return advice + "run only " + p.adopt() + ", which " + Unknown.SkipsLost()
 }
 
-// AdoptsRoutePosition is the cost of continuing a restored output at the position of its route.
-const AdoptsRoutePosition = "skips the records that this output has lost"
+// SkipsLost is the cost of continuing a restored output at the position of its route.
+func (c Count) SkipsLost() string {
+	if c < 0 {
+		return "skips the records that this output has lost"
+	}
+
+	return "skips up to " + wording.Count(int64(c), "record") + " that this output has lost"
+}
 
 // OtherCluster is for a position that a cluster with another uid has written.
 func OtherCluster(p Partition) string {

@@ -232,7 +232,7 @@ func TestCommandsCountWhatAMoveCosts(t *testing.T) {
 		"reset r --partition " + first: "This reads up to 100 records of " + first + " again",
 		"reset r --topic " + in.name:   "This reads up to 200 records of these 2 partitions again",
 		"set r " + first + " 99":       "This reads up to 1 record of " + first + " again",
-		"set r " + first + " 100":      "This neither loses nor repeats a record.",
+		"set r " + first + " 100":      "This keeps the position, so all records before it count as written.",
 		"set r " + first + " latest":   "This skips up to 20 records of " + first + ", and the output never gets them.",
 		"set r 1h":                     "This reads up to 200 records of route r again",
 	} {
@@ -245,4 +245,23 @@ func TestCommandsCountWhatAMoveCosts(t *testing.T) {
 	if cost := in.costIn(out); cost != (tally{}) {
 		t.Errorf("the questions have cost %+v", cost)
 	}
+}
+
+func TestKafkaTopicCreatedAgainWithFewerPartitions(t *testing.T) {
+	t.Parallel()
+	l, in := newCluster(t), newTopic(t)
+	out := l.newTable()
+	in.start(l, out, out.output())
+
+	l.pauseFully()
+	in.broker.DeleteTopic(t, in.name)
+	in.broker.CreateTopic(t, in.name, 1)
+	l.must("mqbctl resume r")
+	for _, line := range l.awaitEachAdvice(2) {
+		l.follow(take(t, remedy.InputReplaced, line))
+	}
+
+	advised := take(t, remedy.PartitionGone, l.awaitAdvice("give it 2 partitions")).between(t, "", "; otherwise")
+	in.broker.AddPartitions(t, in.name, 2)
+	advised.check(t, in.costIn(out), tally{})
 }

@@ -3,6 +3,7 @@
 package advice
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -34,9 +35,9 @@ func startStoreRoute(t *testing.T) storeRoute {
 func sendMore(l *lab, in *topic, outputs ...output) {
 	l.t.Helper()
 	l.must("mqbctl resume r")
-	last := in.send(0, 10)
+	in.send(0, 10)
 	for _, out := range outputs {
-		out.await(last)
+		out.await(in.sent...)
 	}
 
 	l.pauseFully()
@@ -151,6 +152,7 @@ func TestOneOfTwoOutputsRestored(t *testing.T) {
 		l.pauseFully()
 
 		harness.SQLiteExec(t, restored.path, "CREATE TABLE saved AS SELECT * FROM mqb_checkpoints")
+		in.send(1, 5)
 		sendMore(l, in, restored, other)
 		harness.SQLiteExec(t, restored.path, "DELETE FROM t WHERE id >= 200; DELETE FROM mqb_checkpoints; INSERT INTO mqb_checkpoints SELECT * FROM saved")
 		l.must("mqbctl resume r")
@@ -161,10 +163,11 @@ func TestOneOfTwoOutputsRestored(t *testing.T) {
 	t.Run("move back", func(t *testing.T) {
 		t.Parallel()
 		l, in, restored, other, advised := restore(t)
-		for _, command := range advised.between(t, "give it", "; or run only").commands {
-			l.must(command + " --yes")
+		for _, line := range l.awaitEachAdvice(2) {
+			l.follow(newAdvice(line).between(t, "to give only", ", then"))
 		}
 
+		l.follow(advised.between(t, "only after the last", "; or"))
 		newAdvice("").check(t, in.costIn(restored), tally{})
 		newAdvice("").check(t, in.costIn(other), tally{})
 	})
@@ -172,9 +175,37 @@ func TestOneOfTwoOutputsRestored(t *testing.T) {
 	t.Run("only adopt", func(t *testing.T) {
 		t.Parallel()
 		l, in, restored, other, advised := restore(t)
+		if plan := l.must("mqbctl checkpoint adopt r --dry-run"); statedCost(plan) != (tally{lost: 15}) {
+			t.Errorf("the plan doesn't count the records: %s", plan)
+		}
+
 		advised = advised.between(t, "run only", "")
 		l.follow(advised)
-		advised.check(t, in.costIn(restored), tally{lost: 10})
+		advised.check(t, in.costIn(restored), tally{lost: 15})
 		newAdvice("").check(t, in.costIn(other), tally{})
 	})
+}
+
+func TestOneOfTwoOutputsOfACaptureRestored(t *testing.T) {
+	t.Parallel()
+	l, other, database := newCluster(t), newWebhook(t), harness.Postgres(t).NewDatabase(t)
+	restored := l.newTable()
+	harness.PostgresExec(t, database, "CREATE TABLE t (id integer PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t; INSERT INTO t SELECT generate_series(1, 10)")
+	l.apply(fmt.Sprintf("input: {postgres_cdc: {url: %q, publication: p, slot_name: advice_%d, consume: capture_all}}", database, harness.FreePort(t)),
+		"output: {fanout: ["+strings.ReplaceAll(restored.output()+", "+other.output(), "output: ", "")+"]}")
+	t.Cleanup(func() { _, _ = l.Ctl(context.WithoutCancel(t.Context()), "delete", "r", "--purge") })
+	restored.await(10)
+	l.pauseFully()
+
+	harness.SQLiteExec(t, restored.path, "CREATE TABLE saved AS SELECT * FROM mqb_checkpoints")
+	harness.PostgresExec(t, database, "INSERT INTO t SELECT generate_series(11, 20)")
+	l.must("mqbctl resume r")
+	restored.await(20)
+	l.pauseFully()
+	harness.SQLiteExec(t, restored.path, "DELETE FROM t WHERE id > 10; DELETE FROM mqb_checkpoints; INSERT INTO mqb_checkpoints SELECT * FROM saved")
+	l.must("mqbctl resume r")
+
+	advised := take(t, remedy.OutputRestored, l.awaitAdvice("mqbctl checkpoint")).between(t, "to get all", "; or run only")
+	l.follow(advised)
+	advised.check(t, compare(numbers(1, 20), restored.await(numbers(11, 20)...)), tally{twice: 10})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
+	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // runDirUsage describes the flag --data-dir of the commands that move positions.
@@ -60,7 +61,7 @@ func withLocalPositions(dir string, use func(positionStore) error) error {
 	}
 	defer closeState()
 
-	return use(api.Positions{Catalog: cat})
+	return datadir.RewriteAdvice(use(api.Positions{Catalog: cat}), remedy.LocalRun{DataDir: dir, File: "FILE"})
 }
 
 // describeCost returns a sentence on what a move costs. Older nodes can't tell, and the move may work although its input is down.

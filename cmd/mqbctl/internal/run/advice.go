@@ -2,12 +2,8 @@ package run
 
 import (
 	"cmp"
-	"errors"
 	"io"
 
-	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/remedy"
 )
 
@@ -30,16 +26,4 @@ func (j Job) localRun() remedy.LocalRun {
 func (w adviceWriter) Write(message []byte) (int, error) {
 	_, err := io.WriteString(w.out, w.run.Rewrite(string(message)))
 	return len(message), err
-}
-
-// rewriteError does the same for the error that ends a job.
-func (w adviceWriter) rewriteError(err error) error {
-	if failure, ok := errors.AsType[*api.Error](err); ok {
-		failure.Message, failure.Hint = w.run.Rewrite(failure.Message), w.run.Rewrite(failure.Hint)
-		failure.Details = lists.Map(failure.Details, w.run.Rewrite)
-	} else if refusal, ok := errors.AsType[*catalog.Refusal](err); ok {
-		refusal.Hint = w.run.Rewrite(refusal.Hint)
-	}
-
-	return err
 }

@@ -134,7 +134,7 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	inner := *c
 	c = &inner
 	advice := adviceWriter{scr, j.localRun()}
-	defer func() { err = advice.rewriteError(err) }()
+	defer func() { err = datadir.RewriteAdvice(err, advice.run) }()
 
 	c.Err = advice
 	if j.Summary != nil {
