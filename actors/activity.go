@@ -7,6 +7,9 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
+// TimesBehind has how long a partition was behind, by the stage that held it back and by what that stage waited for.
+type TimesBehind = bottleneck.Times
+
 // Activity is what a partition has done since it came to this node.
 type Activity struct {
 	Route, Partition string
@@ -16,7 +19,7 @@ type Activity struct {
 	// Writing is how long the output has had a call to answer.
 	Writing time.Duration
 	// Behind is what the partition has waited for while it was behind.
-	Behind bottleneck.Times
+	Behind TimesBehind
 	// Unresumable means that a move would make the partition start its copy again.
 	Unresumable bool
 	// IsDone means that the partition is at the end of its input, which may grow.

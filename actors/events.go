@@ -159,6 +159,11 @@ func shortError(err error) string {
 	}
 
 	s := strings.ToValidUTF8(err.Error(), "?")
+	if hinted, ok := errors.AsType[*connectors.Error](err); ok && len(s) > maxEventText && strings.Contains(hinted.Hint, "`mqbctl ") {
+		// Half a command, or one without its cost, would do harm. The status of the partition has all of it.
+		s = strings.Replace(s, " ("+hinted.Hint+")", "", 1)
+	}
+
 	if len(s) > maxEventText {
 		s = wording.Brief(s)
 	}

@@ -246,8 +246,8 @@ func (r *refuser) rejectRecord(positions message.Positioner, msg *message.Messag
 	}
 
 	place := r.recordPlace(positions, msg)
-	if r.Claim.Spec.OnError == route.OnErrorDrop {
-		place = r.withoutHiddenValues(place)
+	if r.Claim.Spec.OnError == route.OnErrorDrop && r.mayHideKeys() { // the name goes into the log
+		place = recordname.WithoutValues(place)
 	}
 
 	stop := r.Claim.Reject(context.Background(), connectors.BadRecord{
@@ -276,19 +276,15 @@ func (r *refuser) recordPlace(positions message.Positioner, msg *message.Message
 	return cmp.Or(recordname.InRun(partition, r.Claim.Epoch, msg.Ordinal), fmt.Sprintf("%s record with the ordinal %d", partition, msg.Ordinal))
 }
 
-// withoutHiddenValues is for a name that is stored, in a dead letter or in the log of drops. The name has the key that
-// the input has read, and a step may be there to mask or remove that key.
-func (r *refuser) withoutHiddenValues(place string) string {
-	steps := steppath.Middlewares(r.Claim.Spec)
-	if r.DeadLetters != nil && r.DeadLetters.Endpoint != nil {
-		steps = append(steps, r.DeadLetters.Endpoint.Middlewares...)
-	}
+// letterPlace is the metadata mqb.dlq.place. Programs read it, so it has the number of a record, and not its name.
+func (r *refuser) letterPlace(ordinal int64) string {
+	partition := r.Claim.Partition.ID
+	return cmp.Or(recordname.InRun(partition, r.Claim.Epoch, ordinal), fmt.Sprintf("%s record %d (the first is 0)", partition, ordinal))
+}
 
-	if slices.ContainsFunc(steps, func(step route.Middleware) bool { return step.Capabilities().Edits }) {
-		return recordname.WithoutValues(place)
-	}
-
-	return place
+// mayHideKeys reports whether a step may be there to mask or remove the key that the input has read.
+func (r *refuser) mayHideKeys() bool {
+	return slices.ContainsFunc(steppath.Middlewares(r.Claim.Spec), func(step route.Middleware) bool { return step.Capabilities().Edits })
 }
 
 // copyDeadLetter makes a dead letter of message i.
@@ -307,8 +303,7 @@ func (r *refuser) countLetter(letter *deadLetter) {
 }
 
 func (r *refuser) newLetter(batch *message.Batch, i int, reason string) deadLetter {
-	place := r.withoutHiddenValues(r.recordPlace(batch.Positions, batch.Msg(i)))
-	letter := deadLetter{Verdict: verdictOn(batch, i), place: place, cause: reason, entry: r.entries.End,
+	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.letterPlace(batch.Msg(i).Ordinal), cause: reason, entry: r.entries.End,
 		idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	return letter

@@ -273,9 +273,15 @@ func (c *detailCache) brief(route, text string) string {
 
 func briefDetail(text string) string {
 	detail := []rune(wording.Brief(text))
-	if len(detail) > maxDetailRunes {
-		return string(detail[:maxDetailRunes]) + "…"
+	if len(detail) <= maxDetailRunes {
+		return string(detail)
 	}
 
-	return string(detail)
+	// Half a command would do something else.
+	start := string(detail[:maxDetailRunes])
+	if at := strings.LastIndex(start, "`mqbctl "); at >= 0 && strings.Count(start[at:], "`") == 1 {
+		start = start[:at]
+	}
+
+	return start + "…"
 }

@@ -60,10 +60,13 @@ type Split struct {
 	Count int // of the partitions
 	// IDPrefix and PartSource name the partitions.
 	IDPrefix, PartSource string
-	// Spec and Input are for errors.
-	Spec  *route.Spec
-	Input string
+	// Route and Input are the names for errors.
+	Route, Input string
+	// Spec fits the advice in errors to the route's output. It may be nil.
+	Spec *route.Spec
 }
+
+func (s Split) advisedSpec() *route.Spec { return cmp.Or(s.Spec, &route.Spec{Name: s.Route}) }
 
 // SplitTable is a table that can be split.
 type SplitTable struct {
@@ -153,7 +156,7 @@ func (s Split) Identify(partition connectors.Partition, recorded string) (suffix
 	return "", &connectors.Error{
 		Class: connectors.ClassForeign,
 		Err:   s.describe(fmt.Errorf("the stored position of partition %s is for another range: %w", partition.ID, checkpoint.ErrForeign)),
-		Hint:  remedy.PositionUnusable(remedy.Partition{Spec: s.Spec}),
+		Hint:  remedy.PositionUnusable(remedy.Partition{Spec: s.advisedSpec()}),
 	}
 }
 
@@ -162,7 +165,7 @@ func (s Split) Identify(partition connectors.Partition, recorded string) (suffix
 func (s Split) CheckTables(share Share, state *Backfill, present []string) error {
 	for _, name := range slices.Sorted(maps.Keys(share.Ranges)) {
 		if name >= state.Table && !slices.Contains(present, name) {
-			return connectors.Permanent(s.describe(fmt.Errorf("copy %s: the table was renamed or removed after it was split into ranges", name)), remedy.RangesOutdated(s.Spec))
+			return connectors.Permanent(s.describe(fmt.Errorf("copy %s: the table was renamed or removed after it was split into ranges", name)), remedy.RangesOutdated(s.advisedSpec()))
 		}
 	}
 
@@ -175,14 +178,14 @@ func (s Split) Bounds(share Share, table Table, order string) (Bounds, error) {
 	keys, isSplit := share.Ranges[table.Name]
 	if isSplit && keys.Order != hashOrder(order) {
 		return Bounds{}, connectors.Permanent(s.describe(fmt.Errorf(
-			"copy %s: its key, or the type or collation of a key column, was changed after it was split into ranges", table.Name)), remedy.RangesOutdated(s.Spec))
+			"copy %s: its key, or the type or collation of a key column, was changed after it was split into ranges", table.Name)), remedy.RangesOutdated(s.advisedSpec()))
 	}
 
 	return Bounds{After: table.rowKey(keys.After), Until: table.rowKey(keys.Until)}, nil
 }
 
 func (s Split) describe(err error) error {
-	return fmt.Errorf("route %s: %s: %w", s.Spec.Name, s.Input, err)
+	return fmt.Errorf("route %s: %s: %w", s.Route, s.Input, err)
 }
 
 // Share is the part of a snapshot that one partition reads. The zero value is all of it.

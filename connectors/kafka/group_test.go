@@ -68,7 +68,7 @@ func TestAGroupThatIsBehindRetentionOrBeyondTheEndIsNamed(t *testing.T) {
 		harness.Eventually(t, 60*time.Second, func() error { return adm.CommitAllOffsets(t.Context(), id, before) })
 		s := newTestSource(t, b, topic, group(id))
 		_, err := s.Open(t.Context(), s.testClaim(t, 0, message.Position{}))
-		if connectors.Classify(err) != connectors.ClassGap || !strings.Contains(err.Error(), id) || !strings.Contains(err.Error(), "10 to 20") {
+		if connectors.Classify(err) != connectors.ClassGap || !strings.Contains(err.Error(), id) || !strings.Contains(err.Error(), map[bool]string{true: "5 to 9 were deleted", false: "truncated to offset 20"}[at < 10]) {
 			t.Errorf("%s: %v", connectors.Classify(err), err)
 		}
 	}

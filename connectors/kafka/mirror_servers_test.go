@@ -289,7 +289,7 @@ func TestARestoreCreatesTopicsFromItsMessages(t *testing.T) {
 		}
 	}
 
-	log.await(t, `and restore again)" topic=`+prefix+"b")
+	log.await(t, `whether records are gone)" topic=`+prefix+"b")
 }
 
 func TestAListSharesItsConnectionsAndItsGroup(t *testing.T) {

@@ -16,7 +16,7 @@ func (c *Config) splitName() string { return changes.SplitName(c.Partitions, "a 
 func (s *source) split() changes.Split {
 	return changes.Split{
 		Name: s.config.splitName(), Count: s.config.Partitions, IDPrefix: "snapshot", PartSource: s.dial.Database(),
-		Spec: s.spec, Input: "mysql_cdc",
+		Route: s.spec.Name, Spec: s.spec, Input: "mysql_cdc",
 	}
 }
 

@@ -21,7 +21,7 @@ func (c *Config) splitName() string {
 func (s *source) split() changes.Split {
 	return changes.Split{
 		Name: s.config.splitName(), Count: s.config.Partitions, IDPrefix: s.config.SlotName, PartSource: s.config.SlotName,
-		Spec: s.spec, Input: "postgres_cdc",
+		Route: s.spec.Name, Spec: s.spec, Input: "postgres_cdc",
 	}
 }
 

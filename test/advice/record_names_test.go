@@ -282,8 +282,7 @@ func TestNamesSurviveStepsAndOutputs(t *testing.T) {
 
 			said, _ := l.try("mqbctl run routes.yaml", "")
 			letters, _ := os.ReadFile(filepath.Join(l.Dir, "dead.jsonl"))
-			// A letter has only the table, since the steps might hide the key.
-			if !strings.Contains(said, "t, id = 20: ") && !bytes.Contains(letters, []byte(`"mqb.dlq.place":"t"`)) || bytes.Count(letters, []byte("\n")) > 1 {
+			if !strings.Contains(said, "t, id = 20: ") && !bytes.Contains(letters, []byte(`"mqb.dlq.place":"t record 20 (the first is 0)"`)) || bytes.Count(letters, []byte("\n")) > 1 {
 				t.Errorf("the row is not named by its key:\n%s%s", said, letters)
 			}
 		})
@@ -297,7 +296,7 @@ func TestStoredNamesHaveNoKeyThatAStepHides(t *testing.T) {
 		inputSteps, outputSteps, more string
 		isNamed                       bool
 	}{
-		"no step":       {"", dlq, "", true},
+		"no step":       {"", dlq, "", false},
 		"input":         {mask, dlq, "", false},
 		"dlq":           {"", "dlq: {endpoint: {file: {path: dead.jsonl}, steps: [" + mask + "]}}", "", false},
 		"drop":          {"", "", "on_error: drop", true},
