@@ -240,6 +240,8 @@ func (cl claim) planAdoption(entry Entry, spec *route.Spec, source route.SourceC
 		resumes := "resumes from the older record: it " + remedy.AdoptsOlder
 		if cl.Leg != route.LegOut {
 			resumes = "resumes where the route is: it " + cl.describeLegLoss(source)
+		} else if partition.AdoptReusesIDs() {
+			resumes = "skips records of the next file, which the output takes for repeats (" + remedy.DropFolderRestored(partition) + ")"
 		} else if cl.hasLostPosition() {
 			resumes = describeLateStart(entry, source, partition)
 		}

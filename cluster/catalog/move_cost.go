@@ -44,7 +44,7 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 	switch {
 	case input.Resume != route.ResumeAtPosition:
 		return "continues with the oldest record that the input still has", nil
-	case value == "" && input.Start != "":
+	case value == "" && whole.ResetSkips():
 		return remedy.Unknown.Skips(nameMoved(name, partitions)) + ", since the route starts " + input.Start, nil
 	case value == "" && def.sink.Load && def.sink.Replaces:
 		return remedy.ReplacesTable, nil
@@ -86,7 +86,7 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 	}
 
 	cost.legsSkipRepeats = len(partitions) > 0 && value != "" && def.isComposed()
-	cost.reusesIDs = len(partitions) > 0 && whole.DropsKnownIDs()
+	cost.reusesIDs = len(partitions) > 0 && (len(cost.replaced) > 0 && whole.DropsKnownIDs() || value == "" && whole.RestartReusesIDs())
 	return cost.describe(whole, nameMoved(name, partitions)), nil
 }
 
@@ -160,7 +160,7 @@ func (m moveCost) describe(replaced remedy.Partition, moved string) string {
 		parts = append(parts, replaced.ReplacedCost())
 	}
 
-	if len(m.replaced) > 0 && m.reusesIDs {
+	if m.reusesIDs {
 		parts = append(parts, remedy.ReusedIDsCost)
 	}
 

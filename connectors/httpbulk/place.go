@@ -45,7 +45,7 @@ func (b *batchPlaces) nameRecord(i int, after place) string {
 		return fmt.Sprintf("%s record %d", path, taken+1)
 	case b.from.Cursor == "null":
 		return fmt.Sprintf("%s record %d of the first page", path, taken+1)
-	case paging == byURL:
+	case paging == byURL, strings.Contains(strings.TrimRight(b.from.Cursor, `="`), "="): // a link, or its query
 		return fmt.Sprintf("%s record %d of %s", path, taken+1, namePage(b.from.Cursor))
 	}
 
@@ -59,7 +59,7 @@ var pageParameter = regexp.MustCompile(`^\w{1,32}=\d{1,7}$`)
 func namePage(cursor string) string {
 	var link string
 	_ = json.Unmarshal([]byte(cursor), &link) // any other cursor has no parameters
-	_, query, _ := strings.Cut(link, "?")
+	query := link[strings.Index(link, "?")+1:]
 
 	numbers := slices.DeleteFunc(strings.Split(query, "&"), func(parameter string) bool { return !pageParameter.MatchString(parameter) })
 	if len(numbers) == 0 {

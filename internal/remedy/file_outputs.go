@@ -40,6 +40,10 @@ func OutputFileChanged(at message.Position) Advice {
 func PartsAhead(position, next int64) Advice {
 	return func(p Partition) string {
 		hint := fmt.Sprintf("move the parts of this partition from record %d on out of the directory, and the route writes their records again", position)
+		if p.AdoptReusesIDs() { // the files of these parts are gone, and the next one would take their numbers
+			return DropFolderRestored(p)
+		}
+
 		if !p.CanSeek || !p.Spec.InputCapabilities().NumberedPosition {
 			return hint
 		}

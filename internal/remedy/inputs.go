@@ -27,8 +27,8 @@ func (p Partition) ReplacedCost() string {
 	return "skips what was unread in the old " + p.name() + ", and reads the new one from its start, also records that the output has already"
 }
 
-// ReusedIDsCost is what a reset of some partitions adds to ReplacedCost, if the route DropsKnownIDs.
-const ReusedIDsCost = "keeps the ids of the old records, so the route takes new records for repeats and loses them, unless all partitions start again"
+// ReusedIDsCost is what a reset of some partitions costs if the route DropsKnownIDs.
+const ReusedIDsCost = "keeps the ids of the old records, so the route takes new records for repeats if the input has changed, and loses them"
 
 // LogRewound is for a log that has lost records that were read, as after a restore. Nothing shows where its new records
 // begin. left is the number of records that it has now.
@@ -55,7 +55,7 @@ func LogCut(p Partition, offset int64) string {
 
 // PositionUnusable is for a stored position that the input can't continue from, such as a damaged one.
 func PositionUnusable(p Partition) string {
-	return "to continue without this position, " + p.renumber(Unknown.Repeats(p.name()))
+	return "to continue without this position, " + p.renumber(p.resetCost())
 }
 
 // QueueWasStream is for a position that was stored while the route took a RabbitMQ stream for a queue.
@@ -65,6 +65,10 @@ func QueueWasStream(p Partition, offset int64) string {
 
 // StartOver is for an operator who wants records from before the position, if no narrower move works.
 func StartOver(p Partition) string {
+	if p.ResetSkips() {
+		return "to start again with new changes, " + p.restart(p.resetCost())
+	}
+
 	return "to get all its records from the start, " + p.restart(Unknown.Repeats(p.name()))
 }
 

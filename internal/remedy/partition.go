@@ -60,7 +60,7 @@ func (p Partition) set(position string) string {
 // restart returns the narrowest way to read the partition from its start, such as "run `…`, which COST".
 // Some outputs detect repeats by the series of the whole route. Then all partitions must start again, and it adds what that costs.
 func (p Partition) restart(cost string) string {
-	if p.ID != "" && p.RestartsAlone() {
+	if p.ID != "" && p.RestartsAlone() && !p.RestartReusesIDs() {
 		return "run " + mqbctl("checkpoint", "reset", p.Spec.Name, "--partition", p.ID) + ", which " + cost
 	}
 
@@ -84,6 +84,27 @@ func (p Partition) DropsKnownIDs() bool {
 
 	// A schemaless output names its documents by the id.
 	return sink.Repeat == route.RepeatByKey || sink.Schemaless || slices.ContainsFunc(slices.Concat(p.Spec.Input.Middlewares, p.Spec.Output.Middlewares), deduplicates)
+}
+
+// RestartReusesIDs reports whether any reset of the partition may lose records. A file has no numbers of its own, so the
+// one that has the name now is counted from 0, whichever came before it.
+func (p Partition) RestartReusesIDs() bool {
+	return p.Spec.InputCapabilities().LagInBytes && p.DropsKnownIDs()
+}
+
+// ResetSkips reports whether the input starts with new changes after a reset, too.
+func (p Partition) ResetSkips() bool {
+	input := p.Spec.InputCapabilities()
+	return input.Versioned && input.Start != ""
+}
+
+// resetCost is what a reset costs if the input is as it was.
+func (p Partition) resetCost() string {
+	if p.ResetSkips() {
+		return Unknown.Skips(p.name())
+	}
+
+	return Unknown.Repeats(p.name())
 }
 
 func (p Partition) restartRoute(cost string) string {

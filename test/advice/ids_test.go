@@ -3,10 +3,14 @@
 package advice
 
 import (
+	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/test/fleet"
+	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -35,4 +39,61 @@ func TestNewTopicDoesNotGetTheIDsOfTheOldOne(t *testing.T) {
 
 	got := awaitRecords(t, out.ids, last...)
 	advised.check(t, compare(in.sent, got), tally{})
+}
+
+// The next file of a drop folder would get the numbers of one that the lost position had covered.
+func TestNextFileDoesNotGetTheIDsOfALoadedOne(t *testing.T) {
+	t.Parallel()
+	loseStore := func(t *testing.T, restore string) (l *lab, out mongoCollection, said string) {
+		server := harness.Mongo(t)
+		l, out = newLab(t), newMongoCollection(t, server)
+		withoutTransactions := strings.Replace(out.output(""), server.URL(""), "mongodb://"+server.Addr+"/?directConnection=true", 1)
+		l.writeRoute("input: {file: {path: 'in/*.jsonl', format: raw, delete: true, complete_files: true}}", withoutTransactions,
+			"checkpoint_store: file://"+filepath.Join(l.Dir, "store"))
+		fleettest.Write(t, l.Dir, "in/stock.jsonl", idLines(numbers(1, 5)))
+		l.must("mqbctl run routes.yaml && cp -a store saved")
+		fleettest.Write(t, l.Dir, "in/stock.jsonl", idLines(numbers(6, 10)))
+		l.must("mqbctl run routes.yaml && rm -r store && " + restore)
+		fleettest.Write(t, l.Dir, "in/stock.jsonl", idLines(numbers(11, 20)))
+		return l, out, lastAdvice(l.fails("mqbctl run routes.yaml"))
+	}
+	follow := func(t *testing.T, l *lab, out mongoCollection, advised advice) {
+		l.follow(advised)
+		l.must("mqbctl run routes.yaml")
+		advised.check(t, compare(numbers(1, 20), out.ids()), tally{})
+	}
+
+	t.Run("restored", func(t *testing.T) {
+		t.Parallel()
+		l, out, said := loseStore(t, "mv saved store")
+		follow(t, l, out, take(t, remedy.DropFolderRestored, said))
+	})
+
+	t.Run("emptied", func(t *testing.T) {
+		t.Parallel()
+		l, out, said := loseStore(t, "true")
+		follow(t, l, out, take(t, remedy.StoreEmptied, said))
+	})
+}
+
+func TestLostPositionOfNewChangesSkipsThem(t *testing.T) {
+	t.Parallel()
+	l, in, out := newCluster(t), newMongoCollection(t, harness.Mongo(t)), newWebhook(t)
+	l.apply("input: {"+fmt.Sprintf(in.endpoint, "consume: capture_new, format: raw")+"}", out.output(), "checkpoint_store: file://"+filepath.Join(l.Dir, "store"))
+	awaitStart := func() {
+		fleettest.Must(t, l.Until(t.Context(), patience, "a start", func(all fleet.Leases) bool { return len(all) == 1 && all[0].State == "running" }))
+	}
+	awaitStart()
+	in.write(numbers(1, 5))
+	out.await(numbers(1, 5)...)
+
+	l.pauseFully()
+	in.write(numbers(6, 9))
+	l.must("rm -r store/* && mqbctl resume r")
+	advised := take(t, remedy.StoreEmptied, l.awaitAdvice("mqbctl checkpoint"))
+	l.follow(advised)
+
+	awaitStart()
+	in.write([]int{10})
+	advised.check(t, compare(numbers(1, 10), out.await(10)), tally{lost: 4})
 }
