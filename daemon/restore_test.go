@@ -185,7 +185,7 @@ func TestPositionsThatWentBackBehindPartsStopUntilAPersonSetsThem(t *testing.T) 
 
 		return n == 3
 	})
-	advice := regexp.MustCompile(`to record (\d+) if`)
+	advice := regexp.MustCompile("if the parts are right, run `mqbctl checkpoint set csv \\S+ (\\d+)`")
 	for _, l := range v.Leases {
 		m := advice.FindStringSubmatch(l.Reason)
 		if m == nil {

@@ -17,7 +17,7 @@ type rowNamer struct {
 }
 
 // plainPlace removes what only queries need from the columns and the values of a place.
-var plainPlace = strings.NewReplacer(`t."`, "", `"`, "", "`", "", "CAST(", "", " AS UNSIGNED)", "")
+var plainPlace = strings.NewReplacer(`t."`, "", "t.`", "", `"`, "", "`", "", "CAST(", "", " AS UNSIGNED)", "")
 
 func (n rowNamer) nameRow(place []byte) string {
 	values := strings.Split(string(place), "\x00")
