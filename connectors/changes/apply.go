@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/logging"
 	"github.com/mqbridge/mqb/internal/remedy"
@@ -141,7 +142,7 @@ var ErrNoRow = errors.New("the update has only a part of the row, and the output
 
 // KeylessDeleteError returns the error of a delete whose payload has no value for a key column.
 func KeylessDeleteError(column string) error {
-	return fmt.Errorf("the delete has no value for the key %q, so its row can't be found (%s)", column, remedy.DeleteLacksKey())
+	return cause.Blame(cause.Setup, fmt.Errorf("the delete has no value for the key %q, so its row can't be found (%s)", column, remedy.DeleteLacksKey()))
 }
 
 // Reader tells an output with a key how to apply messages. Only one goroutine at a time uses it.
@@ -293,14 +294,14 @@ func (s *readerState) checkTruncate(table string, isPartition bool) error {
 	}
 
 	if isPartition {
-		return fmt.Errorf("%s was truncated, but it is one partition of a table, and the output can't tell which rows came from it (%s)", table, remedy.SourceTruncated(false))
+		return cause.Blame(cause.Setup, fmt.Errorf("%s was truncated, but it is one partition of a table, and the output can't tell which rows came from it (%s)", table, remedy.SourceTruncated(false)))
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, other := range s.sources {
 		if other != table {
-			return fmt.Errorf("%s was truncated, but the output also has rows of %s (give each table its own output, or %s)", table, other, remedy.SourceTruncated(false))
+			return cause.Blame(cause.Setup, fmt.Errorf("%s was truncated, but the output also has rows of %s (give each table its own output, or %s)", table, other, remedy.SourceTruncated(false)))
 		}
 	}
 

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/remedy"
@@ -16,7 +17,7 @@ import (
 )
 
 var (
-	errTruncate            = errors.New("the source table was truncated (" + remedy.SourceTruncated(true) + ")")
+	errTruncate            = cause.Blame(cause.Setup, errors.New("the source table was truncated ("+remedy.SourceTruncated(true)+")"))
 	errUnversionedTruncate = errors.New("the source table was truncated, but the output can't mark the older rows as deleted " +
 		"(use ENGINE = ReplacingMergeTree(version, is_deleted), with a version that gets " + route.VersionKey + ")")
 )

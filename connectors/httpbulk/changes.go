@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/remedy"
@@ -97,7 +98,7 @@ func (e *encoder) changeOf(batch *message.Batch, m int) (change, error) {
 		return 0, errors.New("a truncated table changes no documents: delete them yourself")
 	}
 
-	return 0, errors.New("the source table was truncated (" + remedy.SourceTruncated(len(e.config.target.fields()) == 0) + ")")
+	return 0, cause.Blame(cause.Setup, errors.New("the source table was truncated ("+remedy.SourceTruncated(len(e.config.target.fields()) == 0)+")"))
 }
 
 // readEdit returns nil unless message m is a row of a table.

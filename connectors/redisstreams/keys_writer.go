@@ -90,7 +90,7 @@ func (w *keyWriter) Write(ctx context.Context, batch *message.Batch, i, j int) e
 
 var (
 	errTombstone = cause.Blame(cause.Setup, errors.New("the record is a tombstone (add a step: "+remedy.TombstoneUnexpected("on_tombstone")+")"))
-	errTruncate  = errors.New("the source table was truncated, and mqb doesn't know which keys came from it (" + remedy.SourceTruncated(false) + ")")
+	errTruncate  = cause.Blame(cause.Setup, errors.New("the source table was truncated, and mqb doesn't know which keys came from it ("+remedy.SourceTruncated(false)+")"))
 )
 
 // addMessage adds what message m does to the keys. If it refuses a change, it deletes the key, since the value there

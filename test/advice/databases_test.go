@@ -137,6 +137,13 @@ func dbAwaitError(l *lab, words string) (said string) {
 
 		return fmt.Errorf("no error has %q: %s", words, out)
 	})
+
+	// The advice for any bad record follows that of the output.
+	said, general, _ := strings.Cut(said, ") (")
+	if strings.Contains(said, "`mqbctl apply") && strings.Contains(general, "on_error: drop") {
+		l.t.Errorf("the record is not at fault, but the advice is to drop it: %s", general)
+	}
+
 	return said
 }
 
