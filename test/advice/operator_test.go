@@ -45,7 +45,10 @@ func newWebhook(t *testing.T) *webhook {
 	return hook
 }
 
-func (w *webhook) output() string { return fmt.Sprintf("output: {http: {url: %q}}", w.url) }
+// output sends one request at a time. Otherwise the last record could overtake earlier ones, and a trial would count too soon.
+func (w *webhook) output() string {
+	return fmt.Sprintf("output: {http: {url: %q, batch_concurrency: 1}}", w.url)
+}
 
 func (w *webhook) await(ids ...int) []int {
 	w.t.Helper()
