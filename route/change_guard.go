@@ -3,8 +3,8 @@ package route
 import (
 	"slices"
 
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
 // RemovalsOf says which rows an output of the route may delete. Only the servers can tell its Capture.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 // Summarizer is implemented by configs with an introduction in the documentation,

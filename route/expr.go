@@ -3,8 +3,8 @@ package route
 import (
 	"regexp"
 
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route/internal/expr"
 )
 
 // IDKey is the metadata key of a message's business id.

@@ -1,6 +1,6 @@
 package route
 
-import "github.com/mqbridge/mqb/route/internal/expr"
+import "github.com/mqbridge/mqb/internal/expr"
 
 // FieldNeeder is the config of a middleware or an output that names fields. If no record that reaches it has
 // one of them, the route's status warns of that.

@@ -1,6 +1,6 @@
 package route
 
-import "github.com/mqbridge/mqb/route/internal/expr"
+import "github.com/mqbridge/mqb/internal/expr"
 
 // VersionKey is the metadata key of the version of a changed or copied row. It is a decimal number
 // below 2^63 that rises with each change of the row.

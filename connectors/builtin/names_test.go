@@ -38,7 +38,7 @@ var otherMeanings = map[string][]string{
 	"middleware/random_panic.go":           {"timeout"},                         // a mode
 	"route/access.go":                      {"file"},                            // a tag of fields
 	"route/application.go":                 {"id", "response"},                  // keys of mq-bridge
-	"route/internal/expr/token.go":         {"id"},                              // ${message:id}
+	"internal/expr/token.go":         {"id"},                              // ${message:id}
 	"connectors/connectors.go":             {"dlq"},                             // the leg of dead letters
 	"middleware/deduplication":             {"id"},                              // a kind of key
 	"route/secret_reference.go":            {"file"},                            // a kind of secret
@@ -47,8 +47,8 @@ var otherMeanings = map[string][]string{
 	"cluster/api/client/client.go":         {"http"},                            // the scheme of the API
 	"cmd/mqbctl/internal/console/relay.go": {"http"},                            // and of the console
 
-	"route/internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
-	"route/internal/expr/":               {"flatten"},                           // and one that the parser knows too
+	"internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
+	"internal/expr/":               {"flatten"},                           // and one that the parser knows too
 	"route/capabilities.go":              {"drop", "split"},                     // shapes
 	"middleware/":                        {"drop"},                              // a value of on_error
 	"cluster/catalog/apply.go":           {"keep"},                              // a position

@@ -117,7 +117,7 @@ func (s surface) addSchemes(*testing.T) {
 // addFunctions offers each word in the strings of package expr to its parser, as a function and
 // as a method, with up to three arguments.
 func (s surface) addFunctions(t *testing.T) {
-	for _, name := range findInSource(t, `"([a-z]\w*)"`, "route/internal/expr") {
+	for _, name := range findInSource(t, `"([a-z]\w*)"`, "internal/expr") {
 		for _, arguments := range []string{"", "a", "a, b", "a, b, c"} {
 			for _, call := range []string{name + "(" + arguments + ")", "a." + name + "(" + arguments + ")"} {
 				if _, err := route.CompileExpression(call); err == nil {

@@ -17,7 +17,7 @@ import (
 var floors = [][]string{
 	{"access", "auth", "bottleneck", "cause", "cgroup", "codec", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "kafkatopic", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "unicode15", "version", "wait", "wording"},
 	{"combine", "fault", "growth", "memory", "message", "panics", "recordname", "throttle"},
-	{"breaker", "copycheck", "displaced", "mirrorloop", "remedy", "removal", "route", "sqllex", "steppath"},
+	{"breaker", "copycheck", "displaced", "expr", "mirrorloop", "remedy", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "reads", "routecheck", "urltemplate"},
 	{"db", "sqlconns"},
 	{"lease"},

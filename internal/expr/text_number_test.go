@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 const csvRecord = `{"amount":"10.50","qty":"4","debt":"-2.5","padded":" 7 ","empty":"","n":3,"name":"Ines","day":"2024-03-01"}`

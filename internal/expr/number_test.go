@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 // Ids of 64 bits without a sign, and longer ones, share their floating point number

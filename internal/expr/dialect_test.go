@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 // recorded calls test with each line of a file that testdata/record.py wrote: an

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 func TestTheIDInATemplateSurvivesARedelivery(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 // matches compiles each expression and compares what it says of the first message.

@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/route/internal/expr"
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 func one(payload string, meta ...string) *message.Batch {
