@@ -14,6 +14,10 @@ var sections = []struct {
 	definitions         []definition
 }{
 	{"Texts", "A pattern is a regular expression.", textDefinitions},
+	{"Hashes and encodings", "These functions read the UTF-8 bytes of a text. Convert a number with `string` first. The encoding of a hash is `\"hex\"`, or `\"base64\"` if you ask for it. " +
+		"Decoding makes a bad record unless the result is UTF-8 text.\n\n" +
+		"Write the key of `hmac` as `\"${HMAC_KEY}\"`. The variable is read when the file is loaded, so **the key is stored with the route**. " +
+		"`${env:…}` and `${secret:…}` don't work here. To keep the key out of the route, use the step [`hash`](middlewares.md#hash) with `key: ${secret:env:HMAC_KEY}`.", digestDefinitions},
 	{"Numbers", "Numbers are decimal, with up to 28 places.", numberDefinitions},
 	{"Types", "All fields of CSV and all metadata are texts.", typeDefinitions},
 	{"Lists and objects", "In the second argument, `#` is the item. `items as item` gives it a name.", listDefinitions},
