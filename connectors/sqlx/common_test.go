@@ -223,7 +223,7 @@ func newSink(t testing.TB, cfg sqlx.Config) connectors.Sink {
 	c.OnMismatch, c.LoadMode = cmp.Or(cfg.OnMismatch, c.OnMismatch), cmp.Or(cfg.LoadMode, c.LoadMode)
 	c.BeforeLoad, c.AfterLoad, c.Username, c.Password = cfg.BeforeLoad, cfg.AfterLoad, cfg.Username, cfg.Password
 	c.OnSchemaChange, c.ColumnTypes, c.MaxColumns = cfg.OnSchemaChange, cfg.ColumnTypes, cfg.MaxColumns
-	c.Operation, c.DeletedColumn = cfg.Operation, cfg.DeletedColumn
+	c.Operation, c.DeletedColumn, c.Version = cfg.Operation, cfg.DeletedColumn, cfg.Version
 	c.MaxDestinations = cmp.Or(cfg.MaxDestinations, c.MaxDestinations)
 	c.OnDelete, c.OnTruncate = cmp.Or(cfg.OnDelete, c.OnDelete), cmp.Or(cfg.OnTruncate, c.OnTruncate)
 	if v, ok := any(c).(interface{ Validate(route.Side) []error }); ok {

@@ -149,6 +149,13 @@ func (a *Applier) write(ctx context.Context) error {
 		return a.run(ctx, formUpsert, false)
 	}
 
+	// Another partition may insert the row between the two steps, and then neither would compare the versions.
+	if a.target.Version >= 0 {
+		if err := a.run(ctx, formTryInsert, false); err != nil {
+			return err
+		}
+	}
+
 	if err := a.run(ctx, formUpdate, false); err != nil {
 		return err
 	}

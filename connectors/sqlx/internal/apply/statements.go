@@ -29,6 +29,7 @@ const (
 	formUpsert statementForm = iota
 	formUpdate
 	formInsertMissing // the second step after formUpdate
+	formTryInsert     // formInsertMissing, but it does nothing after any collision
 	formMove          // an update of the row with the old key
 	formUpdateUnmarked
 	formMoveUnmarked
@@ -87,15 +88,18 @@ func (b *statementBuilder) build(form statementForm) *Statement {
 		b.write(b.target.InsertInto(b.columns, b.dialect), "VALUES (")
 		b.writeValues()
 		b.write(")", b.target.OnConflict(b.columns, b.dialect))
-	case formInsertMissing:
+	case formInsertMissing, formTryInsert:
 		b.write(b.target.InsertInto(b.columns, b.dialect), "SELECT ")
 		b.writeValues()
 		b.write(" FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM ", table)
 		b.writeKey(" WHERE ", key)
-		b.write(")")
+		if b.write(")"); form == formTryInsert {
+			b.write(b.dialect.OnConflict(b.target.ColumnNames(b.target.Key), nil))
+		}
 	case formUpdate, formUpdateUnmarked:
 		b.writeUpdate(false)
 		b.writeKey(" WHERE ", key)
+		b.writeVersionTest()
 	case formMove, formMoveUnmarked:
 		b.writeUpdate(true)
 		b.writeGuardedKey(" WHERE ", oldKey)
@@ -194,6 +198,15 @@ func (b *statementBuilder) writeKey(before string, cell int) {
 		b.write(before, b.name(column), " = ")
 		b.place(cell+k, column)
 		before = " AND "
+	}
+}
+
+// writeVersionTest spares a row with a higher version, if the output has one.
+func (b *statementBuilder) writeVersionTest() {
+	if version := b.target.Version; version >= 0 {
+		b.write(" AND (", b.name(version), " > ")
+		b.place(slices.Index(b.columns, version), version)
+		b.write(") IS NOT TRUE")
 	}
 }
 

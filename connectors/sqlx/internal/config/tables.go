@@ -93,4 +93,10 @@ func (c *Endpoint) ForTable(name dialect.TableName, key []string) *Endpoint {
 }
 
 // TakesLetters refuses settings that a dlq can't follow.
-func (c *Config) TakesLetters(any) *route.ConfigError { return tables.RefuseInDLQ("table", c.Table) }
+func (c *Config) TakesLetters(any) *route.ConfigError {
+	if c.Version != "" {
+		return &route.ConfigError{Field: "version", Msg: "would discard dead letters", Hint: "remove it from the dlq"}
+	}
+
+	return tables.RefuseInDLQ("table", c.Table)
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -28,11 +29,10 @@ func (c *Endpoint) applyLogin() {
 func (c *Endpoint) validate(side route.Side) []error {
 	c.applyLogin()
 	if side == route.Input {
-		return append(c.ValidateInput(), c.checkConversion(side)...)
+		return slices.Concat(c.ValidateInput(), c.checkConversion(side), c.checkVersion(side))
 	}
 
-	errs := append(c.ValidateURL(), c.checkConversion(side)...)
-	errs = append(errs, c.checkPartitions(side)...)
+	errs := slices.Concat(c.ValidateURL(), c.checkConversion(side), c.checkPartitions(side), c.checkVersion(side))
 	route.NewRefuser(&errs)(c.SourceMetadata, "source_metadata", "has no effect on an output", "set it on the input")
 	route.NewRefuser(&errs)(c.Query != "", "query", "has no effect on an output", "use insert_query or lookup_query")
 	if err := c.Parse(); err != nil {

@@ -46,3 +46,34 @@ func TestValidateSaysWhatToDo(t *testing.T) {
 		t.Errorf("good: %v", errs)
 	}
 }
+
+func TestVersionIsRefusedWhereItCannotHold(t *testing.T) {
+	t.Parallel()
+	good := Config{URL: "postgres://h/db", Table: "t", Columns: "auto", Key: []string{"id"}, Version: "n"}
+	if errs := good.Validate(route.Output); errs != nil {
+		t.Errorf("good: %v", errs)
+	}
+
+	for want, change := range map[string]func(*Config){
+		"needs columns: auto and key": func(c *Config) { c.Key = nil },
+		"with insert_query":           func(c *Config) { c.Columns, c.Key, c.InsertQuery = "", nil, "INSERT INTO t VALUES (${payload:n})" },
+		"is part of key":              func(c *Config) { c.Version = "ID" },
+		"is the extra_column":         func(c *Config) { c.ExtraColumn = "n" },
+		"with operation":              func(c *Config) { c.Operation = "op" },
+		"with on_delete: mark":        func(c *Config) { c.OnDelete, c.DeletedColumn = "mark", "deleted" },
+	} {
+		cfg := good
+		change(&cfg)
+		if errs := cfg.Validate(route.Output); len(errs) != 1 || !strings.Contains(errs[0].Error(), want) {
+			t.Errorf("want %q: %v", want, errs)
+		}
+	}
+
+	if errs := good.Validate(route.Input); len(errs) != 1 || !strings.Contains(errs[0].Error(), "version: is a setting of outputs") {
+		t.Errorf("input: %v", errs)
+	}
+
+	if good.TakesLetters(nil) == nil {
+		t.Error("a dlq took a version")
+	}
+}

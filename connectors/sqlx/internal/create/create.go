@@ -70,6 +70,10 @@ func postgresTypeOf(column *inferredColumn) string {
 
 // createSQL returns the statement that creates the table. typeOf returns the type of a column.
 func createSQL(cfg *config.Endpoint, columns []inferredColumn, typeOf func(*inferredColumn) string) (string, error) {
+	if err := checkVersion(cfg, columns, typeOf); err != nil {
+		return "", err
+	}
+
 	d := cfg.Dialect()
 	var definitions []string
 	for i := range columns {

@@ -117,6 +117,10 @@ func isBoolean(column *message.Column) bool {
 // SQLite can't replace the column of an index.
 func (p *Plan) makeText(c int, raw []byte, from *message.Column) error {
 	d, typ := p.Config.Dialect(), p.columns[c].Type
+	if p.columns[c].Name == p.Config.Version {
+		return fmt.Errorf("has the value %.60s, but it is the version, and its column is %s", raw, typ.Column.Native)
+	}
+
 	respells := isCell(from) && !keepsSpelling(p.Table.Columns[c].Type.Column.Type, from)
 	if respells || d != dialect.Postgres && (isBoolean(typ.Column) || typ.Is(message.TypeTimestamp)) || d == dialect.SQLite && typ.Field.IsKey {
 		return fmt.Errorf("has the value %.60s, but earlier records have made its column %s (drop the table, add the step cast?%s=string, and read the input again from its start)",

@@ -79,6 +79,10 @@ func (e *objectEncoder) appendEdit(dst []byte, batch *message.Batch, i int) ([]b
 		edit.Action = changes.ActionSkip
 	}
 
+	if e.target.Version >= 0 && edit.Action != changes.ActionWrite && edit.Action != changes.ActionSkip {
+		return dst, 0, errVersionedDelete
+	}
+
 	payload := batch.Payload(i)
 	switch edit.Action {
 	case changes.ActionDeleteAll, changes.ActionMarkAll:
@@ -140,6 +144,10 @@ func (e *objectEncoder) appendUpdate(dst, payload []byte, edit *changes.Edit, tr
 
 	if flags&FlagNeedsRow != 0 && len(edit.Omitted) > 0 && e.target.Deleted >= 0 {
 		flags |= FlagNeedsUnmarked
+	}
+
+	if e.target.Version >= 0 && flags&^FlagTwoSteps != 0 {
+		return dst, 0, errVersionedUpdate
 	}
 
 	if isWhole && flags == 0 {

@@ -30,7 +30,7 @@ type CopyStatement struct {
 }
 
 // CopyStatement returns the SQL for rows of a kind. distinct means that keys may be repeated;
-// the last row of a key is written.
+// the last row of a key is written, or the last one with its highest version.
 func (x *Target) CopyStatement(kind RowKind, distinct bool) *CopyStatement {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -61,7 +61,12 @@ func (x *Target) CopyStatement(kind RowKind, distinct bool) *CopyStatement {
 	var b strings.Builder
 	b.WriteString("; " + x.InsertInto(columns, dialect.Postgres) + "SELECT ")
 	if distinct {
-		b.WriteString("DISTINCT ON (" + key + ") " + list + " FROM " + f.Stage + " ORDER BY " + key + ", " + dialect.Postgres.QuoteNames(x.orderColumn) + " DESC")
+		order := dialect.Postgres.QuoteNames(x.orderColumn) + " DESC"
+		if x.Version >= 0 {
+			order = dialect.Postgres.QuoteNames(x.Columns[x.Version].Name) + " DESC, " + order
+		}
+
+		b.WriteString("DISTINCT ON (" + key + ") " + list + " FROM " + f.Stage + " ORDER BY " + key + ", " + order)
 	} else {
 		// Partitions that write the same keys lock them in the same order, so that they can't
 		// deadlock. Sorted keys also fill the index faster.

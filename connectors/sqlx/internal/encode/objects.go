@@ -178,6 +178,12 @@ func (e *objectEncoder) checkFields(payload []byte) error {
 		return fmt.Errorf("key %q is missing", target.Columns[k].Name)
 	}
 
+	if target.Version >= 0 {
+		if err := e.checkVersion(payload); err != nil {
+			return err
+		}
+	}
+
 	for _, counter := range e.dropped {
 		counter.Add(1)
 	}

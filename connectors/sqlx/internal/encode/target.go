@@ -35,6 +35,7 @@ type Target struct {
 	NamedKey     []int            // the same, in the order of the configuration
 	extra        int              // in columns; -1 without
 	Deleted      int              // the deleted_column in columns; -1 without
+	Version      int              // in columns; -1 without
 	strict       bool             // refuse records with a field that has no column
 	orderColumn  string           // column that numbers the rows; its name is not in columns
 	Codecs       []pgbinary.Codec // of columns; nil if a type has no binary codec
@@ -63,8 +64,8 @@ const (
 
 // NewTarget matches the configuration with a table.
 func NewTarget(t *catalog.Table, cfg *config.Endpoint) (*Target, error) {
-	x := &Target{Table: t, extra: -1, Deleted: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
-	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn) {
+	x := &Target{Table: t, extra: -1, Deleted: -1, Version: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
+	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn, cfg.Version) {
 		if k != "" && !t.HasColumn(k) {
 			return nil, fmt.Errorf("table %s has no writable column %q", t.Name, k)
 		}
@@ -97,6 +98,10 @@ func NewTarget(t *catalog.Table, cfg *config.Endpoint) (*Target, error) {
 		} else if !column.NoDefault {
 			x.defaults = append(x.defaults, i)
 		}
+	}
+
+	if err := x.useVersion(cfg.Version); err != nil {
+		return nil, err
 	}
 
 	x.StageName = fmt.Sprintf("mqb_stage_%x", uint64(t.Shape.Digest)) // #nosec G115 -- a name
@@ -163,7 +168,12 @@ func (x *Target) findColumn(field string) (c int, isExact bool) {
 
 // InsertInto returns the start of an INSERT of these columns.
 func (x *Target) InsertInto(columns []int, d dialect.Dialect) string {
-	head := "INSERT INTO " + x.Table.Name + " (" + d.QuoteNames(x.ColumnNames(columns)...) + ") "
+	head := "INSERT INTO " + x.Table.Name
+	if x.Version >= 0 && d == dialect.Postgres {
+		head += " AS " + storedRow
+	}
+
+	head += " (" + d.QuoteNames(x.ColumnNames(columns)...) + ") "
 	if len(x.identities) > 0 {
 		head += "OVERRIDING SYSTEM VALUE "
 	}
@@ -201,5 +211,9 @@ func (x *Target) omits(kind RowKind, column int) bool {
 // OnConflict returns the end of an upsert that writes these columns.
 func (x *Target) OnConflict(columns []int, d dialect.Dialect) string {
 	update := slices.DeleteFunc(slices.Clone(columns), func(c int) bool { return slices.Contains(x.Key, c) || x.Columns[c].IsIdentity })
+	if x.Version >= 0 {
+		return x.onNewerVersion(x.ColumnNames(update), d)
+	}
+
 	return d.OnConflict(x.ColumnNames(x.Key), x.ColumnNames(update))
 }
