@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
@@ -69,6 +70,11 @@ func (c *castConfig) Validate() error {
 	}
 
 	return checkFields(keysOf(c.Types))
+}
+
+// Remarks implements route.Remarker.
+func (c *castConfig) Remarks(route.Side) []string {
+	return fieldpath.PatternRemarks(false, keysOf(c.Types)...)
 }
 
 func (c *castConfig) open(w worker) connectors.Middleware {

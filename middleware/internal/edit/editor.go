@@ -42,6 +42,8 @@ type record struct {
 	found   []bool // for each field of the step
 	isInKey bool   // the message's key contains a value that the step hides
 	gauge   gauge
+	// editedInside has the top-level fields of a document in which a search has found something.
+	editedInside map[string]bool
 }
 
 // load begins the work on message i.
@@ -50,6 +52,7 @@ func (r *record) load(b *message.Batch, i int) error {
 	r.batch, r.index, r.payload, r.isInKey = b, i, bytes.TrimSpace(payload), false
 	r.isLenient = row.Op == message.OpDelete && row.Table != nil && !row.Table.FullBefore
 	clear(r.found)
+	clear(r.editedInside)
 
 	if !r.takesText && (!jsontext.Valid(payload) || !isContainer(r.payload)) {
 		return jsonfield.NotAnObject(payload)
@@ -189,7 +192,7 @@ func (e *editor) checkMissing(r *record) error {
 
 	row := r.batch.Row(r.index)
 	for k, isFound := range r.found {
-		isFound = isFound || row.HasNotes() && isUnchanged(row, e.fields[k])
+		isFound = isFound || row.HasNotes() && (isUnchanged(row, e.fields[k]) || mayLackSearched(row, e.fields[k]))
 		if e.seen != nil {
 			e.seen[k] = e.seen[k] || isFound
 		} else if !isFound && row.Op != message.OpDelete && !r.isLenient {

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
@@ -24,6 +25,19 @@ func (c *FieldList) FromScalar(text string) error {
 // Validate checks the configuration.
 func (c *FieldList) Validate() error { return checkFields(c.Fields) }
 
+// Remarks implements route.Remarker.
+func (c *FieldList) Remarks(route.Side) []string { return fieldpath.PatternRemarks(false, c.Fields...) }
+
+// SearchList is the FieldList of the steps that hide or remove fields. They also know $..name.
+type SearchList struct{ FieldList }
+
+// Remarks implements route.Remarker.
+func (c *SearchList) Remarks(route.Side) []string { return fieldpath.PatternRemarks(true, c.Fields...) }
+
+func (c *SearchList) openConversion(w worker, with conversion) connectors.Middleware {
+	return c.openSelection(w, searchFields(c.Fields), with)
+}
+
 func splitList(text string) []string { return lists.Map(strings.Split(text, ","), strings.TrimSpace) }
 
 func keysOf(mapping route.Ordered) []string {
@@ -42,13 +56,17 @@ func (inPlace) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
 
 const seeGuide = " See [Change fields](../../guides/routes.md#change-or-mask-fields)."
 
-type dropConfig struct{ FieldList }
+const seeSearch = " `$..name` means that name [at any depth](../routes.md#a-name-at-any-depth)." + seeGuide
+
+type dropConfig struct{ SearchList }
 
 func (*dropConfig) Summary() string {
-	return "Removes fields, for example `drop: [password, user.ssn]`." + seeGuide
+	return "Removes fields, for example `drop: [password, user.ssn]`." + seeSearch
 }
 
-func (c *dropConfig) open(w worker) connectors.Middleware { return c.openPicker(w, false) }
+func (c *dropConfig) open(w worker) connectors.Middleware {
+	return c.openPicker(w, searchFields(c.Fields), false)
+}
 
 type keepConfig struct{ FieldList }
 
@@ -56,14 +74,16 @@ func (*keepConfig) Summary() string {
 	return "Removes all other fields, for example `keep: [id, user.name]`. The fields stay in the order of the record." + seeGuide
 }
 
-func (c *keepConfig) open(w worker) connectors.Middleware { return c.openPicker(w, true) }
+func (c *keepConfig) open(w worker) connectors.Middleware {
+	return c.openPicker(w, selectFields(c.Fields), true)
+}
 
 // picker is the operation of drop and keep.
 type picker struct{ walker }
 
-func (c *FieldList) openPicker(w worker, keeps bool) connectors.Middleware {
+func (c *FieldList) openPicker(w worker, root *selection, keeps bool) connectors.Middleware {
 	p := &picker{}
-	p.walker = walker{root: selectFields(c.Fields), visitor: p, removesOthers: keeps}
+	p.walker = walker{root: root, visitor: p, removesOthers: keeps}
 
 	return newEditor(w, p, c.Fields, c.OnMissing)
 }

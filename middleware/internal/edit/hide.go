@@ -13,7 +13,7 @@ import (
 )
 
 type hashConfig struct {
-	FieldList
+	SearchList
 	Key route.Secret `yaml:"key" doc:"The key for HMAC-SHA-256. Without one, anybody can find a value such as a phone number by trying them all."`
 
 	hasKey bool
@@ -26,7 +26,7 @@ var (
 
 func (*hashConfig) Summary() string {
 	return "Replaces values by their SHA-256 or HMAC in hex, for example `hash: {fields: [email], key: \"${HASH_KEY}\"}`. " +
-		"It hashes the text of a value, so `42` and `\"42\"` are equal, or the bytes of a binary column. Null and empty cells stay." + seeGuide
+		"It hashes the text of a value, so `42` and `\"42\"` are equal, or the bytes of a binary column. Null and empty cells stay." + seeSearch
 }
 
 func (c *hashConfig) NoteKey(key string)              { c.hasKey = c.hasKey || key == "key" }
@@ -79,7 +79,7 @@ func (t *textReader) readBytes(m match) []byte {
 }
 
 type maskConfig struct {
-	FieldList
+	SearchList
 	KeepFirst int    `yaml:"keep_first" default:"0" min:"0" max:"1000" doc:"How many characters stay at the start."`
 	KeepLast  int    `yaml:"keep_last" default:"0" min:"0" max:"1000" doc:"How many characters stay at the end."`
 	With      string `yaml:"with" default:"****" doc:"The text in place of the other characters, however many they are."`
@@ -87,7 +87,7 @@ type maskConfig struct {
 
 func (*maskConfig) Summary() string {
 	return "Hides values, for example `mask: {fields: [card], keep_last: 4}`. A list, an object, a boolean, and a value that would " +
-		"stay whole are hidden completely. Null and empty cells stay." + seeGuide
+		"stay whole are hidden completely. Null and empty cells stay." + seeSearch
 }
 
 func (c *maskConfig) open(w worker) connectors.Middleware {

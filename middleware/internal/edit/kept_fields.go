@@ -12,6 +12,10 @@ func (c *FieldList) FieldAfter(name string) (string, bool) {
 	return name, !selectFields(c.Fields).touches(name)
 }
 
+func (c *SearchList) FieldAfter(name string) (string, bool) {
+	return name, !searchFields(c.Fields).touches(name)
+}
+
 func (c *castConfig) FieldAfter(name string) (string, bool) {
 	return name, !selectFields(keysOf(c.Types)).touches(name)
 }

@@ -198,6 +198,11 @@ type columnWalker struct {
 
 func (w columnWalker) walk(columns []column, parents ...*selection) (left []column) {
 	for _, parent := range parents {
+		if parent.anywhere != nil {
+			described := lists.Map(columns, func(c column) message.Column { return c.Column })
+			parents = appendPresent(slices.Clip(parents), parent.anywhere.inStruct(described, w.keepsTypes))
+		}
+
 		for _, other := range parent.fallbacks {
 			if !slices.ContainsFunc(columns, func(c column) bool { return other.unless.touches(c.Name) }) {
 				parents = append(slices.Clip(parents), other.then)

@@ -20,6 +20,18 @@ func (c *FieldList) NeededFields() []route.NeededField {
 	return neededPaths(c.Fields, "set `on_missing: ignore`")
 }
 
+// NeededFields implements route.FieldNeeder.
+func (c *SearchList) NeededFields() []route.NeededField {
+	fields := c.FieldList.NeededFields()
+	for k, field := range fields {
+		if root := searchFields([]string{field.Name}); root.anywhere != nil {
+			fields[k].IsIn = func(b *message.Batch, i int) bool { return root.anywhere.occursIn(b.Payload(i)) || field.IsIn(b, i) }
+		}
+	}
+
+	return fields
+}
+
 func (c *renameConfig) NeededFields() []route.NeededField      { return neededKeys(c.Names) }
 func (c *castConfig) NeededFields() []route.NeededField        { return neededKeys(c.Types) }
 func (c *setConfig) NeededFields() []route.NeededField         { return neededBySources(c.sources...) }

@@ -91,8 +91,9 @@ type selection struct {
 	any     *selection
 	// inList has the names that aren't numbers. In a list, they apply to each element.
 	inList *selection
-	// fallbacks are those of a root.
+	// fallbacks and anywhere are those of a root.
 	fallbacks []fallback
+	anywhere  searchedNames
 }
 
 // fallback has a path for the records in which the selection unless finds nothing.
@@ -185,7 +186,9 @@ func (s *selection) child(at segment) *selection {
 }
 
 // touches reports whether a path begins with a top-level field.
-func (s *selection) touches(name string) bool { return s.any != nil || s.member(name) != nil }
+func (s *selection) touches(name string) bool {
+	return s.any != nil || s.member(name) != nil || s.anywhere[name] != nil
+}
 
 // member returns the selection that a root or one of its fallbacks has for a top-level field, or nil.
 func (s *selection) member(name string) *selection {

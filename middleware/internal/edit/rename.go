@@ -100,7 +100,7 @@ func (c *renameConfig) Remarks(route.Side) (remarks []string) {
 		}
 	}
 
-	return remarks
+	return append(remarks, fieldpath.PatternRemarks(false, keysOf(c.Names)...)...)
 }
 
 // TraceKey implements route.KeyTracer.

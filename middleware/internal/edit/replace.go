@@ -11,7 +11,7 @@ import (
 )
 
 type replaceConfig struct {
-	FieldList
+	SearchList
 	Pattern string `yaml:"pattern" template:"literal" required:"true" doc:"A regular expression in the syntax of RE2."`
 	With    string `yaml:"with" template:"literal" doc:"The text in place of each match. $1 is the first group, $name a named one, and $$ a dollar sign. Without it, matches are removed."`
 
@@ -21,7 +21,7 @@ type replaceConfig struct {
 
 func (*replaceConfig) Summary() string {
 	return "Replaces all matches of a regular expression, for example `replace: {fields: [phone], pattern: '\\D', with: ''}`. " +
-		"Numbers and booleans become strings." + seeGuide
+		"Numbers and booleans become strings." + seeSearch
 }
 
 // groupPattern ends a number at its last digit. Package regexp would take $1_x for an unknown name, and write nothing.

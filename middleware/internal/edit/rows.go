@@ -202,7 +202,7 @@ func (e *rowEditor) rowAfter(r *record, result []byte) (message.Row, *plan) {
 		e.noteOldValues(p, result)
 	}
 
-	e.noteOriginal(row.Original())
+	e.noteOriginal(row.Original(), r.editedInside)
 
 	return e.scratch.Row(0), p
 }
@@ -276,7 +276,7 @@ func (e *rowEditor) findValues(values [][]byte, p *plan, payload []byte) [][]byt
 }
 
 // noteOriginal keeps the BSON of the fields whose values the step leaves alone.
-func (e *rowEditor) noteOriginal(document []byte) {
+func (e *rowEditor) noteOriginal(document []byte, editedInside map[string]bool) {
 	_, rest, ok := bsoncore.ReadLength(document)
 	if !ok {
 		return
@@ -289,7 +289,8 @@ func (e *rowEditor) noteOriginal(document []byte) {
 			break
 		}
 
-		if name, isIntact := e.operation.nameAfter(view(element.KeyBytes())); isIntact && !strings.Contains(name, "\x00") {
+		before := view(element.KeyBytes())
+		if name, isIntact := e.operation.nameAfter(before); isIntact && !editedInside[before] && !strings.Contains(name, "\x00") {
 			left = bsoncore.AppendValueElement(left, name, element.Value())
 		}
 	}

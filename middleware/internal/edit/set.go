@@ -38,7 +38,7 @@ func (c *setConfig) Validate() (err error) {
 
 // Remarks implements route.Remarker.
 func (c *setConfig) Remarks(route.Side) []string {
-	return fieldpath.Remarks(fieldpath.Edit, keysOf(c.Values)...)
+	return append(fieldpath.Remarks(fieldpath.Edit, keysOf(c.Values)...), fieldpath.PatternRemarks(false, keysOf(c.Values)...)...)
 }
 
 func (c *setConfig) capabilities() route.MiddlewareCapabilities {

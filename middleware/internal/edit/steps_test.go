@@ -266,7 +266,7 @@ var hotSteps = []string{
 	`set: {at: "Feb 29 13:55:36,120"}; parse_date: {fields: at, format: "%b %e %T%.f"}`,
 	`parse_date: {fields: at, format: ["%F", "%d.%m.%Y %R"], timezone: CET}; format_date: {fields: at, format: "%F %T%.3f %z"}`,
 	`set_key: id; set_metadata: {a: "${payload:id}"}; remove_metadata: a*`, `split: {field: items, flatten: true, index: i}`,
-	`flatten: _`,
+	`flatten: _`, `drop: $..ssn; mask: $..email`,
 }
 
 // runOrders returns a function that sends 100 orders through steps. With a table, they are updates of the key.

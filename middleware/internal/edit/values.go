@@ -1,9 +1,14 @@
 package edit
 
 import (
+	"cmp"
+	"maps"
+	"slices"
+
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/fieldpath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
@@ -33,12 +38,16 @@ type valueEditor struct {
 }
 
 func (c *FieldList) openConversion(w worker, with conversion) connectors.Middleware {
+	return c.openSelection(w, selectFields(c.Fields), with)
+}
+
+func (c *FieldList) openSelection(w worker, root *selection, with conversion) connectors.Middleware {
 	e := &valueEditor{conversion: with, fields: c.Fields, spec: w.stage.spec}
-	e.walker = walker{root: selectFields(c.Fields), visitor: e}
+	e.walker = walker{root: root, visitor: e}
 
 	step := newEditor(w, e, c.Fields, c.OnMissing)
 	if path := w.stage.path; path != nil && path.Operations != nil { // the editor converts old keys only in rows
-		return changes.TrackKeys(step, convertedFields{fields: c.Fields}, path)
+		return changes.TrackKeys(step, convertedFields{fields: slices.AppendSeq(slices.Clone(c.Fields), maps.Keys(root.anywhere))}, path)
 	}
 
 	return step
@@ -103,6 +112,10 @@ func (e *valueEditor) describe(l *layout) {
 // addedColumns returns the columns for a top-level field that the table lacks.
 func (e *valueEditor) addedColumns(l *layout, rule int, field string) (added []column) {
 	first, other := parsePath(field), otherPath(field)
+	if name, ok := fieldpath.Anywhere(field); ok && e.root.anywhere != nil {
+		return e.searchedColumns(l, rule, field, name)
+	}
+
 	if l.index(first[0].name) >= 0 {
 		return nil
 	}
@@ -120,6 +133,20 @@ func (e *valueEditor) addedColumns(l *layout, rule int, field string) (added []c
 		}
 
 		added = append(added, *c)
+	}
+
+	return added
+}
+
+// searchedColumns is addedColumns for $..name. That the rule has found a field doesn't mean that it is at the top.
+func (e *valueEditor) searchedColumns(l *layout, rule int, names ...string) (added []column) {
+	for _, name := range names {
+		if own := cmp.Or(e.root.byName[name], e.root.anywhere[name]); own.rule == rule && l.index(name) < 0 {
+			c := newColumn(message.Column{Name: name})
+			e.visitColumn(c, rule)
+			c.needsField, c.isIn = rule, func(payload []byte) bool { return memberOf(payload, name) != nil }
+			added = append(added, *c)
+		}
 	}
 
 	return added

@@ -47,6 +47,7 @@ type walker struct {
 	stack      []*selection // of the containers around the present value
 	name       []byte
 	containers int64
+	searcher   searcher
 }
 
 // level is a container of the payload.
@@ -78,12 +79,16 @@ func (w *walker) walk(dst []byte, r *record, at level) (_ []byte, err error) {
 	members, isObject := membersOf(at.text)
 	parent, base, isEmpty := w.containers, len(w.stack), true
 	copied, previousEnd := 0, 1 // a run of untouched members is copied at once
+	searches := w.root.anywhere != nil
 
 	for index := 0; members.Next(); index++ {
 		var name string
 		if isObject {
 			name = view(unescape(&w.name, members.Name))
 			w.stack = appendMember(w.stack[:base], at.selections, name)
+			if searches {
+				w.stack = appendPresent(w.stack, w.root.anywhere.find(r, name))
+			}
 		} else {
 			w.stack = appendElement(w.stack[:base], at.selections, index)
 		}
@@ -95,19 +100,25 @@ func (w *walker) walk(dst []byte, r *record, at level) (_ []byte, err error) {
 			copied = headStart
 		}
 
-		if len(w.stack) == base && !w.removesOthers {
+		if len(w.stack) == base && !w.removesOthers && !searches {
 			isEmpty = false
 			continue
 		}
 
-		if dst, copied = append(dst, at.text[copied:headStart]...), end; len(w.stack) == base {
+		if dst, copied = append(dst, at.text[copied:headStart]...), end; len(w.stack) == base && !searches {
 			continue
 		}
 
 		m := match{value: members.Value, column: r.columnIn(at, name), parent: parent, isInList: at.isInList || !isObject, head: len(dst)}
 
-		var result outcome
-		if dst, result, err = w.edit(append(dst, at.text[headStart:start]...), r, m, w.stack[base:], at.depth); err != nil {
+		result := written
+		if dst = append(dst, at.text[headStart:start]...); len(w.stack) == base {
+			dst, err = w.search(dst, r, m, name, at.depth)
+		} else {
+			dst, result, err = w.edit(dst, r, m, w.stack[base:], at.depth)
+		}
+
+		if err != nil {
 			return dst, err
 		}
 
@@ -134,7 +145,7 @@ func (w *walker) edit(dst []byte, r *record, m match, selections []*selection, d
 		dst, err = w.walk(dst, r, level{text: m.value, selections: selections, column: m.column, depth: depth + 1, isInList: m.isInList})
 		return dst, written, err
 	case m.rule == noRule && isQuotedContainer(m.value, m.column):
-		return dst, written, jsonfield.Error(m.column.Name, "has its content in a string, where paths don't reach (cast it to json first)")
+		return dst, written, quotedError(m.column)
 	case w.removesOthers && !isNull(m.value):
 		return dst, removed, nil
 	}
@@ -189,6 +200,10 @@ func isContainer(value []byte) bool { return value[0] == '{' || value[0] == '[' 
 func isQuotedContainer(value []byte, column *message.Column) bool {
 	return column != nil && value[0] == '"' &&
 		(column.Type == message.TypeArray || column.Type == message.TypeJSON && column.Spelling == message.SpellingQuoted)
+}
+
+func quotedError(column *message.Column) error {
+	return jsonfield.Error(column.Name, "has its content in a string, where paths don't reach (cast it to json first)")
 }
 
 func isEmptyCell(value []byte, column *message.Column) bool {
