@@ -110,6 +110,7 @@ import (
 //	fileconfig.PathSampler*    config        names the files that it writes
 //	loop.Input*                Source        compares its tables with that of an output
 //	loop.Output*               Sink          names its table
+//	loop.Tables*               Sink          names the further tables of its statements
 //	loop.Watcher*              Sink          learns its tables from the records
 //
 // What does an operator see?

@@ -234,6 +234,10 @@ func (p *page) writeFields(fields []field, prefix string) {
 			takes = codeList(f.enum)
 		}
 
+		if f.separator != "" {
+			takes += " or a list"
+		}
+
 		takes += boundsText(f)
 		doc := endSentence(f.doc)
 		if f.alias != "" {

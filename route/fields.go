@@ -30,6 +30,8 @@ import (
 //	short     "true": the first field of a config may stand for all of it, see decodeShort
 //	scalar    "true": a list that may be written as its only entry, or a pointer to a struct as its first field
 //	commas    "true": a text with commas that may be written as a list
+//	separator a text that may be written as a list, which stays a list in the route; the field gets the entries with
+//	          this between them
 //	names     what the value names: "file", "certificate", "url", "address" or "options";
 //	          the access rules of the node apply to it ("nothing": they don't)
 //	template  "true": the type fills in templates; "output": only on an output; "literal": the text
@@ -48,6 +50,7 @@ type field struct {
 	short       bool
 	scalar      bool
 	commas      bool
+	separator   string
 	enum, later []string
 	min, max    string
 	names       string
@@ -100,7 +103,7 @@ func readFields(t reflect.Type) []field {
 			required: f.Tag.Get("required") == "true", secret: f.Tag.Get("secret") == "true" || holdsSecret(f.Type), scalar: f.Tag.Get("scalar") == "true",
 			min: f.Tag.Get("min"), max: f.Tag.Get("max"), names: f.Tag.Get("names"), template: f.Tag.Get("template"),
 			public: f.Tag.Get("secret") == "false", short: f.Tag.Get("short") == "true", commas: f.Tag.Get("commas") == "true",
-			reference: f.Tag.Get("reference"),
+			reference: f.Tag.Get("reference"), separator: f.Tag.Get("separator"),
 		}
 		if e := f.Tag.Get("enum"); e != "" {
 			x.enum = strings.Split(e, "|")
@@ -208,7 +211,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 
 		before := len(d.errs)
 		e.value.secret, e.value.isSecretURL = f.secret, f.reference == "true" || f.reference == string(Output) && d.side == Output
-		d.decodeValue(e.value, v.FieldByIndex(f.index), joinPath(path, e.key), e.key)
+		d.decodeField(e.value, v.FieldByIndex(f.index), f, joinPath(path, e.key), e.key)
 		if f.public {
 			e.value.unmask()
 		}
@@ -231,6 +234,26 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 
 	// Canonical order for Normalized: as declared, whatever the file's order was.
 	sortEntries(n, func(key string) int { return byKey[key] })
+}
+
+// decodeField is decodeValue, but also takes a list for a text with a separator.
+func (d *decoder) decodeField(n *node, v reflect.Value, f field, path, key string) {
+	if f.separator != "" && strings.HasPrefix(n.text, "[") {
+		d.parseStructured(n)
+	}
+
+	if f.separator == "" || n.kind != sequenceNode {
+		d.decodeValue(n, v, path, key)
+		return
+	}
+
+	var entries []string
+	before := len(d.errs)
+	d.decodeValue(n, reflect.ValueOf(&entries).Elem(), path, key)
+
+	if v.SetString(strings.Join(entries, f.separator)); v.Len() == 0 && len(d.errs) == before {
+		d.fail(n, path, "must not be empty", "")
+	}
 }
 
 // anyValue marks a reserved key that never has an effect: "shared=*".

@@ -307,7 +307,7 @@ func (s schemaMaker) fieldSchema(f field, key string) object {
 		out = object{"anyOf": []any{out, out["items"]}}
 	}
 
-	if f.commas {
+	if f.commas || f.separator != "" {
 		out = object{"anyOf": []any{out, object{"type": "array", "items": out}}}
 	}
 

@@ -104,6 +104,8 @@ func TestPostgresRoutesDoNotCaptureTheirOwnWrites(t *testing.T) {
 	}
 
 	runLoop(t, loopWarned, input, fmt.Sprintf("sqlx: {url: %q, insert_query: 'INSERT INTO T VALUES (${payload:id}) ON CONFLICT DO NOTHING'}", writer))
+	harness.PostgresExec(t, admin, "CREATE TABLE unpublished (id int); GRANT INSERT ON unpublished TO PUBLIC")
+	validateLoop(t, loopWarned, input, fmt.Sprintf("sqlx: {url: %q, insert_query: ['INSERT INTO unpublished VALUES (${payload:id})', 'INSERT INTO t VALUES (${payload:id})']}", writer))
 	harness.PostgresExec(t, admin, "REVOKE EXECUTE ON FUNCTION pg_postmaster_start_time FROM PUBLIC")
 	validateLoop(t, loopUnchecked, input, same)
 }

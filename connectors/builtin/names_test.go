@@ -38,7 +38,7 @@ var otherMeanings = map[string][]string{
 	"middleware/random_panic.go":           {"timeout"},                         // a mode
 	"route/access.go":                      {"file"},                            // a tag of fields
 	"route/application.go":                 {"id", "response"},                  // keys of mq-bridge
-	"internal/expr/token.go":         {"id"},                              // ${message:id}
+	"internal/expr/token.go":               {"id"},                              // ${message:id}
 	"connectors/connectors.go":             {"dlq"},                             // the leg of dead letters
 	"middleware/deduplication":             {"id"},                              // a kind of key
 	"route/secret_reference.go":            {"file"},                            // a kind of secret
@@ -47,17 +47,17 @@ var otherMeanings = map[string][]string{
 	"cluster/api/client/client.go":         {"http"},                            // the scheme of the API
 	"cmd/mqbctl/internal/console/relay.go": {"http"},                            // and of the console
 
-	"internal/expr/definitions.go": {"filter", "replace", "set", "split"}, // functions of expressions
-	"internal/expr/":               {"flatten"},                           // and one that the parser knows too
-	"route/capabilities.go":              {"drop", "split"},                     // shapes
-	"middleware/":                        {"drop"},                              // a value of on_error
-	"cluster/catalog/apply.go":           {"keep"},                              // a position
-	"cluster/internal/console/":          {"filter", "id"},                      // a field of a form, and a function of templates
-	"actors/steps.go":                    {"dlq"},                               // a kind of step
-	"cmd/mqbctl/internal/demo/":          {"file"},                              // the route of the demo
-	"cmd/mqbctl/internal/copycmd/query":  {"memory"},                            // a flag
-	"cmd/mqbctl/internal/routes/verify":  {"memory"},                            // a flag
-	"cmd/mqbctl/internal/synccmd/":       {"mask"},                              // a key of syncs
+	"internal/expr/definitions.go":      {"filter", "replace", "set", "split"}, // functions of expressions
+	"internal/expr/":                    {"flatten"},                           // and one that the parser knows too
+	"route/capabilities.go":             {"drop", "split"},                     // shapes
+	"middleware/":                       {"drop"},                              // a value of on_error
+	"cluster/catalog/apply.go":          {"keep"},                              // a position
+	"cluster/internal/console/":         {"filter", "id"},                      // a field of a form, and a function of templates
+	"actors/steps.go":                   {"dlq"},                               // a kind of step
+	"cmd/mqbctl/internal/demo/":         {"file"},                              // the route of the demo
+	"cmd/mqbctl/internal/copycmd/query": {"memory"},                            // a flag
+	"cmd/mqbctl/internal/routes/verify": {"memory"},                            // a flag
+	"cmd/mqbctl/internal/synccmd/":      {"mask"},                              // a key of syncs
 }
 
 func mayName(file, name string) bool {

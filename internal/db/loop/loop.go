@@ -29,6 +29,13 @@ type Output interface {
 	WrittenTable(ctx context.Context, system message.System) (*Table, error)
 }
 
+// Tables is an Output that may write several tables.
+type Tables interface {
+	Output
+	// FurtherTables returns an Output for each table but that of WrittenTable.
+	FurtherTables() []Output
+}
+
 // Table is what an Output writes. It may not exist yet.
 type Table struct {
 	Site db.Site
@@ -110,7 +117,7 @@ func (c Checker) Check(ctx context.Context, sink any) (Result, error) {
 	const unknown = "could not check whether the input captures what the output writes"
 	getsRemovals := c.Spec.RemovalsOf(c.Leg).GetsRemovals
 
-	switch found, err := c.Input.FindLoop(ctx, output); {
+	switch found, err := c.findLoop(ctx, output); {
 	case err == nil:
 		return c.judge(found, getsRemovals)
 	case getsRemovals:
@@ -118,6 +125,20 @@ func (c Checker) Check(ctx context.Context, sink any) (Result, error) {
 	default:
 		return Result{Warning: fmt.Sprintf("%s: %v", unknown, err)}, nil
 	}
+}
+
+// findLoop returns the first table of an output that the input captures.
+func (c Checker) findLoop(ctx context.Context, output Output) (Finding, error) {
+	found, err := c.Input.FindLoop(ctx, output)
+	if several, ok := output.(Tables); ok {
+		for _, table := range several.FurtherTables() {
+			if err == nil && !found.IsFound() {
+				found, err = c.Input.FindLoop(ctx, table)
+			}
+		}
+	}
+
+	return found, err
 }
 
 func (c Checker) judge(found Finding, getsRemovals bool) (Result, error) {

@@ -153,6 +153,21 @@ func denyOtherFiles(action sqlite.AuthorizerActionCode, name, _, _, _ string) sq
 	return sqlite.AuthorizerOK
 }
 
+// ErrDeferredKey is the error of CheckDeferredKeys.
+var ErrDeferredKey = errors.New("a deferred FOREIGN KEY constraint failed")
+
+// CheckDeferredKeys returns ErrDeferredKey if a foreign key would refuse the COMMIT of the open transaction.
+func CheckDeferredKeys(conn *sql.Conn) error {
+	return conn.Raw(func(raw any) error {
+		unresolved, _, err := raw.(sqlite.DBStatus).Status(sqlite.DBStatusDeferredFKs, false)
+		if err == nil && unresolved > 0 {
+			return ErrDeferredKey
+		}
+
+		return err
+	})
+}
+
 // Code returns the extended result code of SQLite, 0 if the error isn't its own. The
 // lower byte is the primary code.
 func Code(err error) int {

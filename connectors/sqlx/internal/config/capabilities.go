@@ -51,7 +51,9 @@ func (c *Endpoint) queryWords() []syntax.Word {
 func (c *Endpoint) sharedTable() (rows string, updates bool) {
 	database, table, updates := c.SystemName(), c.Table, c.Key != nil
 	if c.InsertQuery != "" {
-		table, updates = syntax.ChangedTable(syntax.SplitWords(c.InsertQuery, c.Dialect()))
+		var changed []string
+		changed, updates = c.ChangedTables()
+		table = cmp.Or(changed...) // the first table stands for a list
 	}
 
 	if database == "" || table == "" {

@@ -21,7 +21,7 @@ type Config struct {
 	Username    string `yaml:"username" doc:"The user to log in as, instead of the one in url."`
 	Password    string `yaml:"password" secret:"true" doc:"The password, instead of the one in url. Special characters need no escapes."`
 	Table       string `yaml:"table" template:"output" doc:"Name of the table, such as orders or sales.orders, in the spelling of the database. Put names that contain a dot in double quotes. With columns: auto, it may be a template, such as sales.${metadata:postgres.table}. Without columns and insert_query, the whole payload is written to the column payload; for a dlq see docs/guides/databases.md."`
-	InsertQuery string `yaml:"insert_query" template:"true" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed."`
+	InsertQuery string `yaml:"insert_query" template:"true" separator:";\x00" doc:"An INSERT with the values ${payload:field}, ${metadata:key} or ${message:id}. Each becomes a typed value, or NULL if the message doesn't have it. Casts, functions, ON CONFLICT and ON DUPLICATE KEY are allowed. With a list, all statements run for one record before the next, and a refused record leaves no row. A list doesn't work with bulk_copy or load_mode: replace."`
 	LookupQuery string `yaml:"lookup_query" template:"true" doc:"A query that answers messages, for the middleware lookup: SELECT name, tier FROM customers WHERE id = ${payload:customer_id}. The answer is its first row, as an object."`
 	BulkCopy    bool   `yaml:"bulk_copy" default:"false" doc:"PostgreSQL with insert_query: write with COPY, which is faster. The query must have the form INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b}), without functions or ON CONFLICT. Without insert_query, COPY is always used."`
 
@@ -69,7 +69,8 @@ type Config struct {
 	SourceMetadata     bool          `yaml:"source_metadata" default:"false" doc:"Input with cursor_column or order_column: add the metadata mqb.src.sqlx_table, and the value of that column as mqb.src.sqlx_cursor."`
 	CursorID           string        `yaml:"cursor_id" doc:"Input: accepted for compatibility, without effect. Each route has its own position."`
 
-	stmt     *syntax.Statement     // nil with columns: auto
+	stmt     *syntax.Statement     // nil with columns: auto, and with a list
+	list     []*syntax.Statement   // of an insert_query with several
 	table    dialect.TableName     // "" parts with an insert_query
 	template *destination.Template // nil if the table is fixed
 
@@ -135,16 +136,23 @@ func (c *Config) Remarks(side route.Side) (remarks []string) {
 		return tables.Remarks("table", c.Table)
 	}
 
-	if side == route.Input || c.InsertQuery == "" || c.stmt == nil {
+	if side == route.Input || c.InsertQuery == "" {
 		return nil
 	}
 
-	if c.stmt.GuardRemark != "" {
-		remarks = append(remarks, "insert_query: "+c.stmt.GuardRemark)
-	}
+	for _, stmt := range (*Endpoint)(c).Statements() {
+		setting := "insert_query"
+		if stmt.Number > 0 {
+			setting = stmt.DescribeSource()
+		}
 
-	if u := syntax.ParseUpsert(c.stmt, dialect.Of(c.URL)); u != nil && u.Target != nil {
-		remarks = append(remarks, changes.KeyRemarks("insert_query", u.RecordKey().Parts)...)
+		if stmt.GuardRemark != "" {
+			remarks = append(remarks, setting+": "+stmt.GuardRemark)
+		}
+
+		if u := syntax.ParseUpsert(stmt, dialect.Of(c.URL)); u != nil && u.Target != nil {
+			remarks = append(remarks, changes.KeyRemarks(setting, u.RecordKey().Parts)...)
+		}
 	}
 
 	return remarks

@@ -3,6 +3,7 @@ package config
 import (
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,8 +26,32 @@ func Of(keys any) *Endpoint {
 // Dialect returns the dialect of the database that url names.
 func (c *Endpoint) Dialect() dialect.Dialect { return dialect.Of(c.URL) }
 
-// Statement returns the parsed query. It is nil with columns: auto.
+// Statement returns the parsed query. It is nil with columns: auto, and with a list.
 func (c *Endpoint) Statement() *syntax.Statement { return c.stmt }
+
+// HasList reports whether insert_query has several statements.
+func (c *Endpoint) HasList() bool { return strings.Contains(c.InsertQuery, syntax.ListSeparator) }
+
+// Statements returns those of a list, or the single one. It is nil with columns: auto.
+func (c *Endpoint) Statements() []*syntax.Statement {
+	if c.stmt != nil {
+		return []*syntax.Statement{c.stmt}
+	}
+
+	return c.list
+}
+
+// ChangedTables returns the tables that the statements of insert_query name as their targets, as SQL.
+func (c *Endpoint) ChangedTables() (names []string, updates bool) {
+	for query := range strings.SplitSeq(c.InsertQuery, syntax.ListSeparator) {
+		name, changesRows := syntax.ChangedTable(syntax.SplitWords(query, c.Dialect()))
+		if updates = updates || changesRows; name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+
+	return names, updates
+}
 
 // TableName returns the parsed table. It is empty with an insert_query.
 func (c *Endpoint) TableName() dialect.TableName { return c.table }

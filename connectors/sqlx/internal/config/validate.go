@@ -132,6 +132,10 @@ func (c *Endpoint) parseTarget() error {
 		return nil
 	}
 
+	if c.HasList() {
+		return c.parseList()
+	}
+
 	stmt, err := syntax.ParseStatement(c.InsertQuery, c.Dialect())
 	if err != nil {
 		return &route.ConfigError{Field: "insert_query", Msg: err.Error()}
@@ -149,6 +153,24 @@ func (c *Endpoint) parseTarget() error {
 	}
 
 	c.stmt = stmt
+	return nil
+}
+
+func (c *Endpoint) parseList() (err error) {
+	switch {
+	case c.BulkCopy:
+		return &route.ConfigError{Field: "bulk_copy", Msg: "cannot be combined with a list in insert_query, since COPY writes only one table", Hint: "remove bulk_copy"}
+	case c.LoadMode == "replace":
+		return &route.ConfigError{
+			Field: "load_mode", Msg: "replace cannot be combined with a list in insert_query, since it empties only one table",
+			Hint: "set load_mode: atomic_append, which can run your own statements in before_load",
+		}
+	}
+
+	if c.list, err = syntax.ParseList(c.InsertQuery, c.Dialect()); err != nil {
+		return &route.ConfigError{Field: "insert_query", Msg: err.Error()}
+	}
+
 	return nil
 }
 

@@ -97,6 +97,8 @@ func (mysqlDialect) Classify(err error) connectors.Class {
 		return connectors.ClassConnection
 	case 1364, 1366, 1411, 1526, 1918, 3819, 1300, 3988: // no default, wrong value, no partition, CHECK, wrong text
 		return connectors.ClassData
+	case 4035, 4036, 4037, 4038, 4039, 4040: // MariaDB: a function got a text that isn't JSON
+		return connectors.ClassData
 	}
 
 	switch state[:2] {

@@ -111,8 +111,7 @@ func (e *objectEncoder) checkVersion(payload []byte) error {
 }
 
 var (
-	errVersionedDelete = cause.Blame(cause.Setup, errors.New("the output has a version, and a delete or a truncate has none to compare "+
-		"(remove version, or keep the rows with on_delete: ignore and on_truncate: ignore)"))
+	errVersionedDelete = cause.Blame(cause.Setup, errors.New("the output has a version, and a delete or a truncate has none to compare (remove version)"))
 	errVersionedUpdate = cause.Blame(cause.Setup, errors.New("the output has a version, so it takes only whole rows, "+
 		"but this update changes its key, lacks unchanged values or comes from the same table (remove version)"))
 )

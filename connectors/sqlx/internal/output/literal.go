@@ -1,11 +1,11 @@
 package output
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
@@ -98,13 +98,20 @@ func (o *Literal) FindLock(ctx context.Context) (cause.Cause, error) {
 		return cause.Cause{}, nil
 	}
 
-	name := o.Config.TableName()
-	if o.Config.Statement() != nil {
-		name, _ = dialect.ParseTableName(o.Config.Statement().Table)
+	tables := []string{o.Config.TableName().Table}
+	for _, stmt := range o.Config.Statements() {
+		name, _ := dialect.ParseTableName(stmt.Table)
+		tables = append(tables, name.Table)
 	}
 
-	if table := cmp.Or(name.Table, o.Config.TableName().Table); table != "" {
-		return db.client.FindLock(ctx, table)
+	for _, table := range slices.Compact(tables) {
+		if table == "" {
+			continue
+		}
+
+		if lock, err := db.client.FindLock(ctx, table); err != nil || lock != (cause.Cause{}) {
+			return lock, err
+		}
 	}
 
 	return cause.Cause{}, nil

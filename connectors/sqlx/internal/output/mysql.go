@@ -40,7 +40,7 @@ func newMySQL(cfg *config.Endpoint, site connectors.Site) (Database, error) {
 
 	db.server, err = mysql.Parse(cfg.URL, mysql.Options{
 		TLS: db.tls, Access: spec.Access, ConnectTimeout: cfg.AcquireTimeout, LockTimeout: config.LockTimeout, ReplyTimeout: timeout,
-		MultiStatements: cfg.Key != nil,
+		MultiStatements: cfg.Key != nil || cfg.HasList(),
 	})
 	if err != nil {
 		return nil, err

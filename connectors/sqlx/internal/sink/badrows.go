@@ -67,15 +67,19 @@ func (w *postgresWriter) findAlteration(ctx context.Context, txn *tx.Txn, err er
 var parameterNumber = regexp.MustCompile(`parameter \$(\d+)`)
 
 // nameField adds the table and the token of the refused value, which the server doesn't know.
-func (w *postgresWriter) nameField(err error) error {
-	match := parameterNumber.FindStringSubmatch(err.Error())
-	if match == nil || w.stmt == nil || len(w.stmt.Tokens) == 0 {
+func (p *plan) nameField(err error) error {
+	match := parameterNumber.FindStringSubmatch(output.WithDetail(err).Error())
+	if match == nil || p.stmt == nil || len(p.stmt.Tokens) == 0 {
 		return err
 	}
 
 	n, _ := strconv.Atoi(match[1])
-	token := w.stmt.Tokens[max(0, n-1)%len(w.stmt.Tokens)]
-	return cause.InField(token.Selector, fmt.Errorf("table %s: ${%s:%s}: %w", w.stmt.Table, token.Namespace, token.Selector, err))
+	token := p.stmt.Tokens[max(0, n-1)%len(p.stmt.Tokens)]
+	if err = fmt.Errorf("${%s:%s}: %w", token.Namespace, token.Selector, err); p.stmt.Table != "" {
+		err = fmt.Errorf("table %s: %w", p.stmt.Table, err)
+	}
+
+	return cause.InField(token.Selector, err)
 }
 
 // findBadRows finds the rows that the server refuses, with about log n statements for each.
@@ -98,7 +102,11 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 		}
 	}
 
-	if deferred {
+	release := "RELEASE mqb"
+	switch {
+	case deferred && w.list != nil: // a later statement of the record may satisfy the constraint
+		release = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; RELEASE mqb"
+	case deferred:
 		begin = joinStatements(begin, "SET CONSTRAINTS ALL IMMEDIATE")
 	}
 
@@ -111,11 +119,10 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 		restoreDisplaced := w.displaced.Save()
 		err = w.sendRows(ctx, txn, i, j, savepoint)
 		if err == nil {
-			_, err = w.pg.Exec(ctx, "RELEASE mqb").ReadAll()
-			return nil, err
+			err = w.exec(ctx, release)
 		}
 
-		if !w.isRefusal(err) {
+		if err == nil || !w.isRefusal(err) {
 			return nil, err
 		}
 
@@ -125,7 +132,12 @@ func (w *postgresWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred 
 		return refusal, err
 	}
 
-	bad, err = tx.FindRefused(txn.Rows(), try)
+	return findRefused(txn.Rows(), deferred, try)
+}
+
+// findRefused is tx.FindRefused for rows whose constraints may be deferred.
+func findRefused(rows int, deferred bool, try func(i, j int) (refusal, err error)) (bad []connectors.RowError, err error) {
+	bad, err = tx.FindRefused(rows, try)
 
 	// A later row may satisfy a deferred constraint, for example if a child comes before
 	// its parent. Try the refused rows again, the last one first, now that all good rows
@@ -159,20 +171,23 @@ func (w *literalWriter) findAlteration(ctx context.Context, txn *tx.Txn, err err
 }
 
 // findBadRows finds the rows that the server refuses, in a transaction of its own.
-func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (bad []connectors.RowError, err error) {
+func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, deferred bool) (bad []connectors.RowError, err error) {
 	if err := w.beginNow(ctx); err != nil {
 		return nil, err
 	}
 
 	defer func() { err = errors.Join(err, w.Rollback(ctx)) }()
 	w.displaced.RollBack()
-	return tx.FindRefused(txn.Rows(), func(i, j int) (refusal, err error) {
+	return findRefused(txn.Rows(), deferred, func(i, j int) (refusal, err error) {
 		if err := w.exec(ctx, savepoint); err != nil {
 			return nil, err
 		}
 
 		restoreDisplaced := w.displaced.Save()
-		refusal = w.writeRows(ctx, txn, i, j)
+		if refusal = w.writeRows(ctx, txn, i, j); refusal == nil && deferred {
+			refusal = sqlite.CheckDeferredKeys(w.conn)
+		}
+
 		if refusal != nil {
 			if !w.isRefusal(refusal) {
 				return nil, refusal
@@ -190,7 +205,7 @@ func (w *literalWriter) findBadRows(ctx context.Context, txn *tx.Txn, _ bool) (b
 
 // isRefusal reports whether the content of a row caused an error.
 func (w *literalWriter) isRefusal(err error) bool {
-	return errors.Is(err, changes.ErrNoRow) || w.sink.DB.IsRefusal(err)
+	return errors.Is(err, changes.ErrNoRow) || errors.Is(err, sqlite.ErrDeferredKey) || w.sink.DB.IsRefusal(err)
 }
 
 // zeroDate matches MySQL's refusal of a date without a month or a day.
@@ -205,7 +220,8 @@ func explainRefusal(err error) error {
 	switch code := mysql.Code(err); {
 	case code == 1292 && zeroDate.MatchString(err.Error()):
 		return fmt.Errorf("%w (remove NO_ZERO_DATE and NO_ZERO_IN_DATE from the server's sql_mode, or change the value with transform)", err)
-	case postgres.Code(err) == postgres.CodeForeignKey, sqlite.Code(err) == sqliteForeignKey, code == 1216, code == 1217, code == 1451, code == 1452:
+	case postgres.Code(err) == postgres.CodeForeignKey, sqlite.Code(err) == sqliteForeignKey, errors.Is(err, sqlite.ErrDeferredKey),
+		code == 1216, code == 1217, code == 1451, code == 1452:
 		return cause.Blame(cause.RowOrder, err)
 	case code == noPartition, isPostgres && pg.Routine == "ExecFindPartition":
 		return cause.Blame(cause.Setup, fmt.Errorf("%w (create the partition)", err))

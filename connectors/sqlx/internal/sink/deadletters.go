@@ -81,7 +81,7 @@ func (s *PostgresSink) prepareDeadLetters(ctx context.Context, conn *pgx.Conn) (
 	case s.Config.Columns == "auto":
 		p.target, err = s.findTarget(ctx, conn)
 	case s.Config.InsertQuery != "":
-		p.plan, err = s.planStatement(ctx, conn, s.Config.Statement(), s.Config.BulkCopy)
+		p.plan, err = s.planQuery(ctx, conn)
 	default:
 		p.plan, err = s.planDeadLetters(ctx, conn)
 	}

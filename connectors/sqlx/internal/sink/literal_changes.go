@@ -25,12 +25,15 @@ type script struct {
 	statement []byte // scratch
 }
 
+func (w *literalWriter) newScript() *script {
+	// A dlq may share the session of an output that takes only single statements.
+	return &script{writer: w, isBatched: w.sink.Dialect == dialect.MySQL && !w.sink.isDeadLetters}
+}
+
 // applyRows writes rows [i, j) of a transaction with changes.
 func (w *literalWriter) applyRows(ctx context.Context, txn *tx.Txn, i, j int) error {
 	if w.applier == nil {
-		// A dlq may share the session of an output without a key, which takes only single statements.
-		queue := &script{writer: w, isBatched: w.sink.Dialect == dialect.MySQL && !w.sink.isDeadLetters}
-		w.applier = apply.New(w.plan.Load().target, w.sink.Dialect, queue, w.displaced)
+		w.applier = apply.New(w.plan.Load().target, w.sink.Dialect, w.newScript(), w.displaced)
 	}
 
 	return w.applier.ApplyRows(ctx, txn, i, j)

@@ -252,6 +252,8 @@ type literalPlan struct {
 	target *encode.Target // with columns: auto
 	// allowsBulk means that the rows of target may go through LOAD DATA.
 	allowsBulk bool
+	// list has the plan of each statement of a list. table is then empty.
+	list []*literalPlan
 	// The others are for the rows of a statement.
 	stmt      *syntax.Statement
 	types     []catalog.ColumnType
@@ -265,14 +267,23 @@ func (s *literalSink) readPlan(ctx context.Context, conn *sql.Conn) (*literalPla
 		return nil, nil // each table is read at its first record
 	}
 
-	stmt, name := s.Config.Statement(), s.Config.TableName()
+	if s.Config.HasList() {
+		return s.planList(ctx, conn)
+	}
+
+	return s.readPlanOf(ctx, conn, s.Config.Statement())
+}
+
+// readPlanOf is readPlan for one statement, which is nil with columns: auto.
+func (s *literalSink) readPlanOf(ctx context.Context, conn *sql.Conn, stmt *syntax.Statement) (*literalPlan, error) {
+	name := s.Config.TableName()
 	if s.Config.InsertQuery != "" {
 		if name = s.statementTable(stmt); name.Table == "" {
 			return s.planStatement(ctx, conn, stmt, &catalog.Table{})
 		}
 	}
 
-	op := "look at table " + s.Dialect.QuoteTable(name)
+	op := stmt.DescribeLook(s.Dialect.QuoteTable(name))
 	t, err := s.Catalog.ReadTable(ctx, conn, name)
 	switch {
 	case errors.Is(err, dialect.ErrNoTable) && s.isLetterTable() && s.Config.AutoCreateTable:
@@ -327,7 +338,7 @@ func (s *literalSink) statementTable(stmt *syntax.Statement) (name dialect.Table
 func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *syntax.Statement, t *catalog.Table) (*literalPlan, error) {
 	plan := &literalPlan{table: t, stmt: stmt, types: catalog.ValueTypes(stmt, t, s.Dialect)}
 	plan.insertion, plan.around = syntax.NewInsertion(stmt, s.Dialect)
-	if t.Name != "" && stmt.Tokens == nil && !t.HasColumn("payload") {
+	if t.Name != "" && stmt.TakesWholePayload() && !t.HasColumn("payload") {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no column payload", s.Spec.Name, s.Dialect, t.Name),
 			"set columns: auto to write each field to the column of its name, or add the column payload for whole records")
 	}

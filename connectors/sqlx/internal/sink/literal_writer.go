@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lists"
 )
 
 // literalWriter is the tx.Session of MySQL and SQLite. Rows are SQL literals, each followed
@@ -62,12 +63,18 @@ func (w *literalWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 		return encode.PayloadEncoder{}, true
 	case plan.target != nil:
 		return encode.TableEncoder{Encoder: w.newRowEncoder(plan.target), Table: plan.table.Name}, false
+	case plan.list != nil:
+		return encode.ListEncoder(lists.Map(plan.list, w.newStatementEncoder)), false
 	}
 
+	return w.newStatementEncoder(plan), false
+}
+
+func (w *literalWriter) newStatementEncoder(plan *literalPlan) tx.Encoder {
 	enc := encode.NewStatementEncoder(plan.stmt, plan.types, false, w.claim.Identity())
 	enc.UseLiterals(w.sink.Dialect, plan.around)
 	enc.Configure(w.sink.Config, w.claim.Rounded)
-	return encode.TableEncoder{Encoder: enc, Table: plan.table.Name}, false
+	return encode.TableEncoder{Encoder: enc, Table: plan.table.Name}
 }
 
 func (w *literalWriter) prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
@@ -117,6 +124,10 @@ func (w *literalWriter) finishTxn(ctx context.Context, txn *tx.Txn, swap *connec
 
 	if err := w.checkShapes(ctx, txn); err != nil {
 		return w.abandon(ctx, swap, opCommit, err)
+	}
+
+	if w.hasList() && w.sink.Dialect == dialect.SQLite {
+		return w.end(ctx, txn, swap) // its COMMIT checks deferred foreign keys
 	}
 
 	return w.end(ctx, nil, swap)
@@ -199,6 +210,10 @@ func (w *literalWriter) checkSizes(txn *tx.Txn) error {
 func (w *literalWriter) writeRows(ctx context.Context, txn *tx.Txn, i, j int) error {
 	if w.tables != nil {
 		return w.writeTables(ctx, i, j)
+	}
+
+	if w.hasList() {
+		return w.writeList(ctx, txn, i, j)
 	}
 
 	if w.sink.Config.Key != nil && apply.HasChanges(txn, i, j) {

@@ -134,6 +134,10 @@ func (w *postgresWriter) loadedTable() string {
 		return to.Table.Name
 	}
 
+	if w.list != nil {
+		return "" // a list replaces no rows
+	}
+
 	return w.stmt.Table
 }
 

@@ -120,6 +120,7 @@ type postgresPrepared struct {
 
 // plan describes how to write the rows of a statement.
 type plan struct {
+	list    []plan            // of each statement of a list; the other fields are then empty
 	stmt    *syntax.Statement // nil with columns: auto
 	copy    bool
 	types   []catalog.ColumnType // of the statement's values
@@ -148,7 +149,7 @@ func (p *postgresPrepared) readTables(ctx context.Context, conn *pgx.Conn) error
 	case cfg.Columns == "auto":
 		p.target, err = p.sink.findTarget(ctx, conn)
 	default:
-		p.plan, err = p.sink.planStatement(ctx, conn, cfg.Statement(), cfg.UseCopy())
+		p.plan, err = p.sink.planQuery(ctx, conn)
 	}
 
 	if err != nil {
@@ -194,7 +195,7 @@ func (s *PostgresSink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *
 	if stmt.Table != "" {
 		var err error
 		if x.shape, err = catalog.ReadShape(ctx, conn, stmt.Table); err != nil {
-			return plan{}, s.WrapError("look at table "+stmt.Table, err)
+			return plan{}, s.WrapError(stmt.DescribeLook(stmt.Table), err)
 		}
 	}
 

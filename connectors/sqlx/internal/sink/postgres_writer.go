@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -50,20 +49,12 @@ func (w *postgresWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 		return messageKeeper{}, true
 	}
 
+	if w.list != nil {
+		return encode.ListEncoder(lists.Map(w.list, w.newStatementEncoder)), false
+	}
+
 	if w.stmt != nil {
-		if w.copy && w.stmt.Tokens == nil {
-			if c := encode.WholeCodec(w.types[0]); c != pgbinary.None {
-				return encode.WholePayloadEncoder{Codec: c}, false
-			}
-		}
-
-		encoder := encode.NewStatementEncoder(w.stmt, w.types, w.copy, w.claim.Identity())
-		encoder.Configure(w.sink.Config, w.claim.Rounded)
-		if w.copy {
-			encoder.UseBinary()
-		}
-
-		return encode.TableEncoder{Encoder: encoder, Table: w.stmt.Table}, false
+		return w.newStatementEncoder(w.plan), false
 	}
 
 	if target := w.target.Load(); target != nil && !w.sink.Config.FitsTable() {
@@ -71,6 +62,22 @@ func (w *postgresWriter) NewEncoder() (encoder tx.Encoder, unencoded bool) {
 	}
 
 	return encode.PayloadEncoder{}, true
+}
+
+func (w *postgresWriter) newStatementEncoder(p plan) tx.Encoder {
+	if p.copy && p.stmt.TakesWholePayload() {
+		if c := encode.WholeCodec(p.types[0]); c != pgbinary.None {
+			return encode.WholePayloadEncoder{Codec: c}
+		}
+	}
+
+	encoder := encode.NewStatementEncoder(p.stmt, p.types, p.copy, w.claim.Identity())
+	encoder.Configure(w.sink.Config, w.claim.Rounded)
+	if p.copy {
+		encoder.UseBinary()
+	}
+
+	return encode.TableEncoder{Encoder: encoder, Table: p.stmt.Table}
 }
 
 func (w *postgresWriter) prepareTxn(ctx context.Context, txn *tx.Txn, swap *connectors.Swap) error {
@@ -227,7 +234,7 @@ func (w *postgresWriter) writeRows(ctx context.Context, txn *tx.Txn) error {
 			err = w.sendRows(ctx, txn, 0, txn.Rows(), begin)
 		}
 
-		switch once := w.stmt == nil || w.stmt.OncePerKey; {
+		switch once := w.list == nil && (w.stmt == nil || w.stmt.OncePerKey); {
 		case once && w.singleRowTxns == 0 && postgres.Code(err) == postgres.CodeCardinality:
 			w.singleRowTxns = singleRowsAfterRepeat
 		case w.edits != nil && !w.keepsOrder && mayDependOnOrder(err):
@@ -254,6 +261,8 @@ func (w *postgresWriter) sendRows(ctx context.Context, txn *tx.Txn, i, j int, fi
 		return w.applyRows(ctx, target, txn, i, j, first)
 	case target != nil:
 		return w.copyRows(ctx, target, txn, i, j, first)
+	case w.list != nil:
+		return w.sendList(ctx, txn, i, j, first)
 	case w.copy:
 		for i < j {
 			k := txn.SameKind(i, j)
@@ -273,11 +282,7 @@ func (w *postgresWriter) sendRows(ctx context.Context, txn *tx.Txn, i, j int, fi
 	}
 
 	p := w.pg.StartPipeline(ctx)
-	for statement := range strings.SplitSeq(first, statementSeparator) {
-		if statement != "" {
-			p.SendQueryParams(statement, nil, nil, nil, nil)
-		}
-	}
+	sendStatements(p, first)
 
 	width := w.stmt.ValueCount()
 	unsent := 0

@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -16,18 +17,46 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// describeWrites returns what the configuration says about the written table, and its name as SQL. The table is nil
-// for another system, and for a statement that names none.
-func describeWrites(cfg *config.Endpoint, system message.System) (table *loop.Table, name string) {
-	if name = cfg.QuotedTable(); cfg.InsertQuery != "" {
-		name, _ = syntax.ChangedTable(syntax.SplitWords(cfg.InsertQuery, cfg.Dialect()))
+var _, _ loop.Tables = (*PostgresSink)(nil), (*literalSink)(nil)
+
+// writtenName returns the table of an output as SQL, or "" for a statement that names none.
+func writtenName(cfg *config.Endpoint) string {
+	if cfg.InsertQuery == "" {
+		return cfg.QuotedTable()
 	}
 
+	names, _ := cfg.ChangedTables()
+	return cmp.Or(names...)
+}
+
+// describeWrites returns what the configuration says about a written table. It returns nil for another system, and
+// for a table without a name.
+func describeWrites(cfg *config.Endpoint, system message.System, name string) *loop.Table {
 	if name == "" || cfg.Dialect().System() != system {
-		return nil, ""
+		return nil
 	}
 
-	return &loop.Table{HasOwnSQL: cfg.InsertQuery != "", HasKey: cfg.Key != nil}, name
+	return &loop.Table{HasOwnSQL: cfg.InsertQuery != "", HasKey: cfg.Key != nil}
+}
+
+// listedTable is the loop.Output of one table that a list of statements changes.
+type listedTable struct {
+	name   string
+	locate func(ctx context.Context, system message.System, name string) (*loop.Table, error)
+}
+
+func (t listedTable) WrittenTable(ctx context.Context, system message.System) (*loop.Table, error) {
+	return t.locate(ctx, system, t.name)
+}
+
+// furtherTables returns the tables of a list after the first one.
+func furtherTables(cfg *config.Endpoint, table listedTable) (tables []loop.Output) {
+	names, _ := cfg.ChangedTables()
+	for _, table.name = range names[min(1, len(names)):] {
+		tables = append(tables, table)
+	}
+
+	return tables
 }
 
 // resolveSQL follows the search path. A missing table gets the schema in which it would be created.
@@ -36,7 +65,16 @@ const resolveSQL = `SELECT coalesce(nspname::text, parts[cardinality(parts) - 1]
 
 // WrittenTable implements loop.Output.
 func (s *PostgresSink) WrittenTable(ctx context.Context, system message.System) (*loop.Table, error) {
-	table, name := describeWrites(s.Config, system)
+	return s.locateTable(ctx, system, writtenName(s.Config))
+}
+
+// FurtherTables implements loop.Tables.
+func (s *PostgresSink) FurtherTables() []loop.Output {
+	return furtherTables(s.Config, listedTable{locate: s.locateTable})
+}
+
+func (s *PostgresSink) locateTable(ctx context.Context, system message.System, name string) (*loop.Table, error) {
+	table := describeWrites(s.Config, system, name)
 	if table == nil {
 		return nil, nil
 	}
@@ -52,7 +90,16 @@ func (s *PostgresSink) WrittenTable(ctx context.Context, system message.System) 
 
 // WrittenTable implements loop.Output.
 func (s *literalSink) WrittenTable(ctx context.Context, system message.System) (*loop.Table, error) {
-	table, name := describeWrites(s.Config, system)
+	return s.locateTable(ctx, system, writtenName(s.Config))
+}
+
+// FurtherTables implements loop.Tables.
+func (s *literalSink) FurtherTables() []loop.Output {
+	return furtherTables(s.Config, listedTable{locate: s.locateTable})
+}
+
+func (s *literalSink) locateTable(ctx context.Context, system message.System, name string) (*loop.Table, error) {
+	table := describeWrites(s.Config, system, name)
 	if table == nil || s.Dialect != dialect.MySQL {
 		return nil, nil
 	}

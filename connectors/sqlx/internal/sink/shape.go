@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
@@ -12,19 +13,26 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-func (w *postgresWriter) tableShape() catalog.Shape {
+// tableShapes returns the shape of the writer's table, or of each table that a list inserts into.
+func (w *postgresWriter) tableShapes() (shapes []catalog.Shape) {
 	if target := w.target.Load(); target != nil {
-		return target.Table.Shape
+		return []catalog.Shape{target.Table.Shape}
 	}
 
-	return w.plan.shape
+	for _, p := range slices.Concat([]plan{w.plan}, w.list) {
+		if p.shape.Table != "" {
+			shapes = append(shapes, p.shape)
+		}
+	}
+
+	return shapes
 }
 
 // writtenShapes returns the shapes of all tables that a transaction writes to.
 func (w *postgresWriter) writtenShapes(txn *tx.Txn) []catalog.Shape {
 	var all []catalog.Shape
-	if shape := w.tableShape(); txn.Rows() > 0 && shape.Table != "" {
-		all = append(all, shape)
+	if txn.Rows() > 0 {
+		all = w.tableShapes()
 	}
 
 	if letters := txn.DeadLetters(); letters != nil {
@@ -66,8 +74,8 @@ const opCheckTable = "look at the table"
 
 // CheckTable implements tx.TableChecker. Close interrupts it.
 func (w *postgresWriter) CheckTable() error {
-	shape := w.tableShape()
-	if shape.Table == "" || w.sink.Config.FitsTable() {
+	shapes := w.tableShapes()
+	if shapes == nil || w.sink.Config.FitsTable() {
 		return nil
 	}
 
@@ -75,8 +83,10 @@ func (w *postgresWriter) CheckTable() error {
 		ctx, cancel := context.WithTimeout(ctx, config.StatementTimeout)
 		defer cancel()
 
-		if err := w.checkShape(ctx, shape); err != nil {
-			return w.wrapError(opCheckTable, err)
+		for _, shape := range shapes {
+			if err := w.checkShape(ctx, shape); err != nil {
+				return w.wrapError(opCheckTable, err)
+			}
 		}
 
 		return nil
@@ -120,9 +130,20 @@ func (w *literalWriter) CheckTable() error {
 	})
 }
 
-func (w *literalWriter) checkShape(ctx context.Context) error {
-	plan := w.plan.Load()
-	if plan == nil || plan.table.Name == "" {
+func (w *literalWriter) checkShape(ctx context.Context) error { return w.checkPlan(ctx, w.plan.Load()) }
+
+func (w *literalWriter) checkPlan(ctx context.Context, plan *literalPlan) error {
+	if plan == nil {
+		return nil
+	}
+
+	for _, listed := range plan.list {
+		if err := w.checkPlan(ctx, listed); err != nil {
+			return err
+		}
+	}
+
+	if plan.table.Name == "" {
 		return nil
 	}
 

@@ -16,7 +16,9 @@ import (
 type Statement struct {
 	// Letters means that this is the generated statement for dead letters.
 	Letters bool
-	// SQL has $1, $2… instead of tokens. If tokens is nil, $1 is the whole payload.
+	// Number is the place of the statement in a list, from 1. It is 0 for a single statement.
+	Number int
+	// SQL has $1, $2… instead of tokens. If a single statement has no tokens, $1 is the whole payload.
 	SQL    string
 	Tokens []route.Token
 
@@ -50,15 +52,22 @@ func WholePayload(table dialect.TableName, d dialect.Dialect) *Statement {
 	return stmt
 }
 
+var (
+	errNoToken           = errors.New("the query has no token, so all rows would be equal: use ${payload:field}")
+	errSeveralStatements = errors.New("use only one statement: the query contains a ;")
+)
+
 // ParseStatement parses a query that writes a row.
 func ParseStatement(query string, d dialect.Dialect) (*Statement, error) {
 	stmt, err := ParseQuery(query, d)
-	if err != nil {
+	if errors.Is(err, errSeveralStatements) {
+		return nil, fmt.Errorf("%w (to run several, make insert_query a list with one statement in each entry)", err)
+	} else if err != nil {
 		return nil, err
 	}
 
 	if len(stmt.Tokens) == 0 {
-		return nil, errors.New("the query has no token, so all rows would be equal: use ${payload:field}")
+		return nil, errNoToken
 	}
 
 	return admitWholeTransactions(stmt, d), nil
@@ -95,7 +104,7 @@ func ParseQuery(query string, d dialect.Dialect) (*Statement, error) {
 	words, values := SplitWords(stmt.SQL, d), 0
 	for _, word := range words {
 		if word.Kind == wordOther && word.Text == ";" {
-			return nil, errors.New("use only one statement: the query contains a ;")
+			return nil, errSeveralStatements
 		}
 
 		if word.Kind == WordParam {
@@ -211,6 +220,10 @@ func (s *Statement) DescribeSource() string {
 		return "the statement of dead letters"
 	}
 
+	if s.Number > 0 {
+		return fmt.Sprintf("statement %d of the insert_query", s.Number)
+	}
+
 	if s.Table != "" {
 		return "the insert_query into " + s.Table
 	}
@@ -218,8 +231,26 @@ func (s *Statement) DescribeSource() string {
 	return "the insert_query"
 }
 
+// DescribeLook names the reading of the statement's table in messages. s may be nil.
+func (s *Statement) DescribeLook(table string) string {
+	if s == nil || s.Number == 0 {
+		return "look at table " + table
+	}
+
+	return "look at table " + table + " for " + s.DescribeSource()
+}
+
+// TakesWholePayload reports whether the only value is the payload.
+func (s *Statement) TakesWholePayload() bool { return len(s.Tokens) == 0 && s.Number == 0 }
+
 // ValueCount is the number of values of a row.
-func (s *Statement) ValueCount() int { return max(1, len(s.Tokens)) }
+func (s *Statement) ValueCount() int {
+	if s.TakesWholePayload() {
+		return 1
+	}
+
+	return len(s.Tokens)
+}
 
 // maxRowsPerStatement bounds an INSERT into PostgreSQL. More rows save little and take longer to plan.
 const maxRowsPerStatement = 128
