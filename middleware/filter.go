@@ -39,20 +39,10 @@ type FilterConfig struct {
 // Summary implements route.Summarizer.
 func (*FilterConfig) Summary() string {
 	//advice:none it is the reference of the step
-	return "Keeps the messages for which an expression is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
-		"If you compare a field with a number, strings such as `\"150\"` count as numbers. To compare them with a list or a negative number, use `number()`, as in `number(id) in [1, 2]`; otherwise they never match, and mqb warns. " +
+	return "Keeps the messages for which an [expression](expressions.md) is true, for example `filter: country == \"DE\" && amount > 100`. To skip messages for which the expression fails, write `filter: {expression: …, on_error: drop}`.\n\n" +
 		"A message does not match if it lacks a field that the expression needs, or if that field is null, a list or an object. " +
-		"The payload must be a JSON object, unless the expression reads only metadata, the key or the time. A [tombstone](../routes.md#tombstones) passes unless these rule it out. If the output applies changes by key, a row that stops matching is deleted there, unless the route has `filter_mode: select`.\n\n" + expressionHelp
+		"The payload must be a JSON object, unless the expression reads only metadata, the key or the time. A [tombstone](../routes.md#tombstones) passes unless these rule it out. If the output applies changes by key, a row that stops matching is deleted there, unless the route has `filter_mode: select`."
 }
-
-// expressionHelp describes what filter and transform share.
-const expressionHelp = "`country` and `customer.name` are fields of the payload. `meta.kind` is metadata, which is always a string. `${message:key}` is the key, and `${message:time}` the time in milliseconds. Write `a[\"b c\"]` or `$root[\"a.b\"]` for names with special characters, `items[0]` for the first item of a list, and `id[0:2]` for the first three bytes.\n\n" +
-	"| | |\n|---|---|\n" +
-	"| Operators | `== != < <= > >=`, `and or not` (also `&& \\|\\| !`), `in [1, 2]`, `in [1..10]`, `not in`, `+ - * / % ^`, `a ?? b` (b if a is null), `a ? b : c` |\n" +
-	"| Functions | `upper(name)`, `some(items, #.qty > 1)`, `d(created).year()` and [all others](functions.md) |\n" +
-	"| Templates | `` `order ${id}` `` |\n" +
-	"| Variables | `total = price * qty; total > 100`. In a transform, `a = id; b.c = qty` gives an object with these fields |\n\n" +
-	"In arithmetic, a string such as `\"10.50\"` counts as its number. But `+` joins two strings, so add fields of CSV with `number(a) + number(b)`. `<` orders two strings by their bytes, unless one holds a number."
 
 // FromScalar compiles the expression.
 func (c *FilterConfig) FromScalar(s string) (err error) {

@@ -90,7 +90,7 @@ func (*TransformConfig) Summary() string {
 	return "Creates a new payload from a JSON payload. There are three optional steps: `mapping`, then `expression`, then `schema`. Numbers keep all their digits. If a step fails, the error names the field and never shows its value.\n\n" +
 		"`mapping` sets each field of the new payload to one of these:\n\n" +
 		"| | |\n|---|---|\n| The path of a field | `city: customer.city` or `qty: $.items[0].qty` |\n| A path with a default | `city: {path: customer.city, default: none}` or `{path: customer.city, required: true}` |\n| A template | `key: \"${payload:id}-${metadata:kind}\"` |\n| A constant | `version: 2` or `source: {default: shop}` |\n| An object or a list | `address: {city: customer.city}` or `address.city: customer.city` |\n\n" +
-		"Missing fields are left out. `expression` has the same syntax as in `filter`. If the route writes csv, the columns are in the order of mq-bridge: those of `mapping` are sorted, and those of `{…}` are reversed. Set `csv.columns` to choose the order.\n\n" +
+		"Missing fields are left out. The result of the [expression](expressions.md) becomes the payload. If the route writes csv, the columns are in the order of mq-bridge: those of `mapping` are sorted, and those of `{…}` are reversed. Set `csv.columns` to choose the order.\n\n" +
 		"`schema` checks the payload and converts values to the types of the schema. It supports all of JSON schema, and `nullable: true`. The fastest schemas describe one object with only `type`, `contentMediaType` and `default` for its fields, and `required` and `additionalProperties: true|false` for the object. Other schemas take about ten times as long."
 }
 

@@ -19,13 +19,14 @@ import (
 type Summarizer interface{ Summary() string }
 
 // Document returns the reference pages by their paths in one folder: the keys of a route, the
-// middlewares, the functions, and a page for each endpoint. They come from the types that the decoder uses.
+// middlewares, expressions and their functions, and a page for each endpoint. They come from the types that the decoder uses.
 // It fails if the decoder refuses an example.
 func Document(types Types) (map[string]string, error) {
 	shared := findSharedMappings(types)
 	pages := map[string]string{
 		"configuration.md": routePage(types, shared),
 		"middlewares.md":   middlewarePage(types, shared),
+		"expressions.md":   expr.SyntaxReference(generatedNote),
 		"functions.md":     expr.Reference(generatedNote),
 	}
 
@@ -74,6 +75,8 @@ func middlewarePage(types Types, shared sharedMappings) string {
 	p := page{shared: shared}
 	p.text("# Steps\n\n" + generatedNote)
 	p.text("\nList steps under `steps` next to the name of an endpoint, as in [this route](configuration.md). A record passes them from first to last: those of the input, then those of the output.")
+	p.writeStepIndex(types.MiddlewareNames())
+	p.text("\n`mqbctl help NAME` prints the reference of one step. Several steps take [expressions](expressions.md).")
 	p.text("\n`retry` and `dlq` apply to the whole output, wherever you list them. So `steps: [retry, {dlq: …}]` retries a write, and then makes a dead letter.")
 	p.text("\nA step is also called a middleware. The key `middlewares`, as in mq-bridge, takes the same list in reverse order, on both sides. An endpoint has only one of the two keys. " +
 		"To switch, rename the key and reverse the list: the route keeps its position, its state and its ids.")

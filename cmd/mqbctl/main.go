@@ -25,6 +25,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/demo"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/help"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/once"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/operate"
@@ -32,6 +33,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/routes"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/synccmd"
+	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 )
 
@@ -90,6 +92,9 @@ func rootCommand(c *cli.App) *cobra.Command {
 		Short: "Operate an mqb cluster, or run routes without one",
 		Long: `Operate an mqb cluster, or run routes without one.
 
+"mqbctl help NAME" also explains each step, input and output.
+To find one, try "mqbctl help steps" or "mqbctl help inputs".
+
 Errors show their cause and the next step. Add -v to a command to see their whole chain.
 
 Exit codes:
@@ -142,6 +147,7 @@ Exit codes:
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 	addCompletions(c, root)
 	addVerboseFlags(root)
+	root.SetHelpCommand(help.Command(builtin.Registry()))
 	root.SetFlagErrorFunc(flagError)
 	return root
 }

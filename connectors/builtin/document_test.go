@@ -62,6 +62,17 @@ func TestConfigurationPageIsCurrent(t *testing.T) {
 	}
 }
 
+func TestEachStepHasAPurposeInTheIndex(t *testing.T) {
+	index, _, _ := strings.Cut(generatedPages(t)["middlewares.md"], "\n## ")
+	index, _, _ = strings.Cut(index, "| Other steps |")
+
+	for _, name := range builtin.Registry().MiddlewareNames() {
+		if !strings.Contains(index, "](#"+name+")") {
+			t.Errorf("the step %s has no purpose: add it to route/document_steps.go", name)
+		}
+	}
+}
+
 func TestTheKeysOfTLSAreDescribedOnce(t *testing.T) {
 	pages := generatedPages(t)
 	for name, text := range pages {

@@ -1,6 +1,7 @@
 package expr
 
 import (
+	_ "embed" // for the page about the syntax
 	"fmt"
 	"strings"
 )
@@ -29,10 +30,18 @@ var sections = []struct {
 	{"Dates as seconds", "These functions read seconds since 1970, an ISO date or `\"now\"`, and calculate in UTC.", secondsDefinitions},
 }
 
+// syntaxPage has examples in tables, which a test runs.
+//
+//go:embed reference.md
+var syntaxPage string
+
+// SyntaxReference returns the page about the syntax, in Markdown. note follows its title.
+func SyntaxReference(note string) string { return "# Expressions\n\n" + note + "\n\n" + syntaxPage }
+
 // Reference returns the page about all functions and methods, in Markdown. note follows its title.
 func Reference(note string) string {
 	var page strings.Builder
-	fmt.Fprintf(&page, "# Functions\n\n%s\n\nUse these in the [expressions](middlewares.md#filter) of steps and of `switch`:\n\n", note)
+	fmt.Fprintf(&page, "# Functions\n\n%s\n\nUse these in the [expressions](expressions.md) of steps and of `switch`:\n\n", note)
 	page.WriteString("```sh\nmqbctl copy 'orders.jsonl|filter?d(at).year() == 2024' -\n```\n\n")
 	fmt.Fprintf(&page, "An argument of the wrong type makes a bad record. `?` marks an optional argument. The examples read the record `%s`.\n", examplePayload)
 

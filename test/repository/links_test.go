@@ -30,8 +30,8 @@ func TestEachRelativeLinkLeadsToAFileAndAHeading(t *testing.T) {
 			return filepath.SkipDir
 		}
 
-		// The second is the frame of docs/reference/generated/configuration.md, which is checked itself.
-		if filepath.Ext(path) != ".md" || path == filepath.Join("route", "document.md") {
+		// The other two are parts of generated pages, which are checked themselves.
+		if filepath.Ext(path) != ".md" || path == filepath.Join("route", "document.md") || path == filepath.Join("internal", "expr", "reference.md") {
 			return nil
 		}
 
