@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/limit"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -53,10 +55,12 @@ type routesFile struct {
 type reading struct {
 	text    []byte
 	problem string
+	// scripts are the files that it has named so far. Applying the text adds new ones.
+	scripts *codestep.Folder
 }
 
 func (r reading) equals(other reading) bool {
-	return r.problem == other.problem && bytes.Equal(r.text, other.text)
+	return r.problem == other.problem && bytes.Equal(r.text, other.text) && r.scripts.Equals(other.scripts)
 }
 
 // run applies the file until ctx ends. It fails only if start does.
@@ -122,18 +126,19 @@ func (f *routesFile) poll(ctx context.Context, now reading) {
 }
 
 func (f *routesFile) read() reading {
+	scripts := cmp.Or(f.seen.scripts, codestep.Beside(f.path)).Reread()
 	file, err := os.Open(f.path)
 	if err != nil {
-		return reading{problem: err.Error()}
+		return reading{problem: err.Error(), scripts: scripts}
 	}
 	defer file.Close()
 
 	text, err := io.ReadAll(io.LimitReader(file, route.MaxFileBytes+1))
 	if err != nil {
-		return reading{problem: err.Error()}
+		return reading{problem: err.Error(), scripts: scripts}
 	}
 
-	return reading{text: text}
+	return reading{text: text, scripts: scripts}
 }
 
 // apply applies the last reading, and reports the outcome. It returns an error if the file is unreadable or invalid.
@@ -147,7 +152,7 @@ func (f *routesFile) apply(ctx context.Context) (invalid error) {
 
 	limited, cancel := context.WithTimeout(catalog.WithAuthor(ctx, "--routes of node "+f.node), routesTimeout)
 	defer cancel()
-	options := catalog.ApplyOptions{File: f.path, LookupEnv: os.LookupEnv, Overrides: route.OverridesFrom(os.Environ())}
+	options := catalog.ApplyOptions{File: f.path, LookupEnv: f.seen.scripts.LookupEnv, Overrides: route.OverridesFrom(os.Environ())}
 	results, state, err := f.catalog.ApplyOnce(limited, f.seen.text, options, f.state)
 	f.saveState(state)
 	if ctx.Err() != nil {

@@ -185,6 +185,7 @@ func (d *decoder) warnOfChanges(spec *Spec, source SourceCapabilities, output *e
 			continue
 		}
 
+		d.refuseCodeBeforeChanges(leg, output)
 		for _, problem := range leg.findProblems(source, legs) {
 			d.warnAt(output, fmt.Sprintf("route %s: %s may differ from a fresh copy: %s", d.route, leg.label(), problem))
 		}

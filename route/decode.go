@@ -40,6 +40,7 @@ func Decode(file string, data []byte, types Types, opts Options) (*File, error) 
 	d := &decoder{file: file, types: types, opts: opts, access: accessOf(types)}
 	if root := d.parseYAML(data); root != nil {
 		root.takeTests()
+		d.restoreCode(root, false)
 		d.readApplication(root)
 		d.applyOverrides(root, opts.Overrides)
 		d.decodeRoot(root)

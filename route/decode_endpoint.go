@@ -229,6 +229,10 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 
 func (d *decoder) decodeMiddleware(e *entry, t MiddlewareType, side Side, path string) Middleware {
 	m := Middleware{Type: e.key, Config: t.NewConfig(), Where: d.locationOf(e), source: e.value}
+	if runsCode(m.Config) && !d.prepareCode(e.value, path) {
+		return m
+	}
+
 	before := len(d.errs)
 	d.decodeConfig(e, m.Config, side, path, t.Reserved)
 	if t.TagsTemplates && len(d.errs) == before {

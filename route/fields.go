@@ -382,7 +382,7 @@ func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
 		for i := range n.entries {
 			e := &n.entries[i]
 			x := reflect.New(v.Type().Elem()).Elem()
-			e.value.secret = n.secret || secretName(e.key)
+			e.value.secret = e.value.secret || n.secret || secretName(e.key)
 			d.decodeValue(e.value, x, joinPath(path, e.key), e.key)
 			m.SetMapIndex(reflect.ValueOf(e.key).Convert(v.Type().Key()), x)
 		}

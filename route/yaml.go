@@ -50,8 +50,10 @@ type node struct {
 	kind      nodeKind
 	line, col int
 
-	text   string
-	quoted bool // written in quotes or as a block: certainly a string
+	text string
+	// written is the text before its variables were replaced, or "" if it has none.
+	written string
+	quoted  bool // written in quotes or as a block: certainly a string
 	// replaced is true if the text contains a variable. It then has the type of its
 	// field, and errors do not show it.
 	replaced bool
@@ -374,6 +376,10 @@ func (c *converter) convertText(n *node, s string) {
 
 			c.d.withoutValue[[2]int{n.line, n.col}] = true
 		}
+	}
+
+	if used || err != nil {
+		n.written = s
 	}
 
 	n.text, n.replaced = out, used

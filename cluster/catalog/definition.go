@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -71,7 +72,7 @@ func newDefinition(registry *connectors.Registry, spec *route.Spec) definition {
 
 	for _, middleware := range slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares) {
 		middlewareType, ok := registry.Middleware(middleware.Type)
-		if !ok {
+		if _, runsCode := middleware.Config.(codestep.Config); !ok || runsCode { // code is edited often, like a transform
 			continue
 		}
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -65,7 +65,7 @@ func (r Result) Lines() []string {
 
 // Run runs the tests of a file. If its routes or tests are invalid, the error is a *catalog.Invalid.
 func Run(ctx context.Context, registry *connectors.Registry, file string, text []byte, overrides []route.Override) (Report, error) {
-	routes, warnings, err := catalog.Explain(registry, text, file, os.LookupEnv, overrides)
+	routes, warnings, err := catalog.Explain(registry, text, file, codestep.FolderOf(ctx).LookupEnv, overrides)
 	if err != nil {
 		return Report{}, err
 	}

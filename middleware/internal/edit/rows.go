@@ -277,26 +277,34 @@ func (e *rowEditor) findValues(values [][]byte, p *plan, payload []byte) [][]byt
 
 // noteOriginal keeps the BSON of the fields whose values the step leaves alone.
 func (e *rowEditor) noteOriginal(document []byte, editedInside map[string]bool) {
-	_, rest, ok := bsoncore.ReadLength(document)
-	if !ok {
-		return
+	if len(document) > 0 {
+		e.buffer = keepOriginal(e.buffer[:0], document, func(before string) (string, bool) {
+			name, isIntact := e.operation.nameAfter(before)
+			return name, isIntact && !editedInside[before]
+		})
+		e.scratch.NoteOriginal(e.buffer)
 	}
+}
 
-	start, left := bsoncore.AppendDocumentStart(e.buffer[:0])
-	for {
+// keepOriginal appends a document with the fields for which nameAfter returns true.
+func keepOriginal(dst, document []byte, nameAfter func(name string) (string, bool)) []byte {
+	_, rest, ok := bsoncore.ReadLength(document)
+	start, dst := bsoncore.AppendDocumentStart(dst)
+
+	for ok {
 		var element bsoncore.Element
 		if element, rest, ok = bsoncore.ReadElement(rest); !ok {
 			break
 		}
 
-		before := view(element.KeyBytes())
-		if name, isIntact := e.operation.nameAfter(before); isIntact && !editedInside[before] && !strings.Contains(name, "\x00") {
-			left = bsoncore.AppendValueElement(left, name, element.Value())
+		if name, isIntact := nameAfter(view(element.KeyBytes())); isIntact && !strings.Contains(name, "\x00") {
+			dst = bsoncore.AppendValueElement(dst, name, element.Value())
 		}
 	}
 
-	e.buffer, _ = bsoncore.AppendDocumentEnd(left, start)
-	e.scratch.NoteOriginal(e.buffer)
+	dst, _ = bsoncore.AppendDocumentEnd(dst, start)
+
+	return dst
 }
 
 // isUnchanged reports whether an update has left out the column with which a path begins.

@@ -95,6 +95,9 @@ func (s *splitter) Process(_ context.Context, b *message.Batch) error {
 	return s.expand(b, &s.out, s.splitMessage)
 }
 
+// errInterrupted ends the work on a batch without a verdict on the record.
+var errInterrupted = errors.New("interrupted")
+
 // expand replaces each message by those that appendResults adds to the spare batch.
 func (w *worker) expand(b *message.Batch, spare **message.Batch, appendResults func(b *message.Batch, i int) error) error {
 	var bad []connectors.RowError
@@ -108,7 +111,9 @@ func (w *worker) expand(b *message.Batch, spare **message.Batch, appendResults f
 			continue
 		}
 
-		if err := appendResults(b, i); err != nil {
+		if err := appendResults(b, i); errors.Is(err, errInterrupted) {
+			return err
+		} else if err != nil {
 			out.Truncate(first)
 			out.Arena = out.Arena[:size]
 			out.AppendFrom(b, i)

@@ -45,19 +45,28 @@ func (e *elementIDs) begin(b *message.Batch, i int) {
 func (e *elementIDs) addMetadata(out, b *message.Batch, i, index int) {
 	for j := range b.MetaLen(i) {
 		name, value := b.MetaAt(i, j)
-		switch {
-		case string(name) == route.PartKey:
-			continue
-		case len(value) == 0:
-		case string(name) == route.IDKey, string(name) == route.InboxKey:
-			value = e.withIndex(value, index)
-		case string(name) == route.MessageIDKey, strings.EqualFold(view(name), "Idempotency-Key"): // http passes that of a sender on
-			value = e.messageID(value, index)
-		}
-
-		out.AddMeta(view(name), value)
+		e.addField(out, view(name), value, index)
 	}
 
+	e.addPart(out, index)
+}
+
+// addField adds one field of the metadata of the whole message to an element.
+func (e *elementIDs) addField(out *message.Batch, name string, value []byte, index int) {
+	switch {
+	case name == route.PartKey:
+		return
+	case len(value) == 0:
+	case name == route.IDKey, name == route.InboxKey:
+		value = e.withIndex(value, index)
+	case name == route.MessageIDKey, strings.EqualFold(name, "Idempotency-Key"): // http passes that of a sender on
+		value = e.messageID(value, index)
+	}
+
+	out.AddMeta(name, value)
+}
+
+func (e *elementIDs) addPart(out *message.Batch, index int) {
 	e.text = strconv.AppendUint(e.text[:0], e.firstPart+uint64(index), 10)
 	out.AddMeta(route.PartKey, e.text)
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
@@ -510,7 +511,7 @@ func (o *copyOptions) buildSpec(id string, types route.Types) (*route.Spec, erro
 	}
 
 	return route.Copy{
-		Name: id, Source: o.from, Destination: o.to, Filter: o.filter, DeadLetters: o.deadLetters, Strict: o.strict, Create: o.createsTable, LookupEnv: os.LookupEnv, Keys: keys,
+		Name: id, Source: o.from, Destination: o.to, Filter: o.filter, DeadLetters: o.deadLetters, Strict: o.strict, Create: o.createsTable, LookupEnv: codestep.Beside("-").LookupEnv, Keys: keys,
 	}.Spec(types)
 }
 

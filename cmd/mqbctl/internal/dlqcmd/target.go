@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -130,7 +131,7 @@ func (d *dlqCommands) localSpec(registry *connectors.Registry, name string) (*ro
 		return nil, err
 	}
 
-	routes, _, err := catalog.Explain(registry, text, fileName, os.LookupEnv, route.OverridesFrom(os.Environ()))
+	routes, _, err := catalog.Explain(registry, text, fileName, codestep.Beside(d.file).LookupEnv, route.OverridesFrom(os.Environ()))
 	if err != nil {
 		return nil, err
 	}

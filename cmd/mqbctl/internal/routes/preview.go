@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
@@ -94,7 +95,7 @@ func readOneRoute(c *cli.App, path, name string) (*route.Spec, error) {
 		return nil, err
 	}
 
-	list, warnings, err := catalog.Explain(builtin.Registry(), text, file, os.LookupEnv, route.OverridesFrom(os.Environ()))
+	list, warnings, err := catalog.Explain(builtin.Registry(), text, file, codestep.Beside(path).LookupEnv, route.OverridesFrom(os.Environ()))
 	if err != nil {
 		return nil, err
 	}

@@ -12,13 +12,15 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/route"
 )
 
-// routeFile is a configuration with the variables that a node needs to read it.
+// routeFile is a configuration with the variables and scripts that a node needs to read it.
 type routeFile struct {
 	api.File
 	overrides []route.Override
+	folder    *codestep.Folder
 }
 
 func readRouteFile(c *cli.App, path string) (routeFile, error) {
@@ -27,7 +29,7 @@ func readRouteFile(c *cli.App, path string) (routeFile, error) {
 		return routeFile{}, err
 	}
 
-	f := routeFile{api.File{Name: name, Text: string(text), Env: map[string]string{}}, route.OverridesFrom(os.Environ())}
+	f := routeFile{api.File{Name: name, Text: string(text), Env: map[string]string{}}, route.OverridesFrom(os.Environ()), codestep.Beside(path)}
 	for _, o := range f.overrides {
 		f.Env[o.Name] = o.Value
 	}
@@ -38,7 +40,7 @@ func readRouteFile(c *cli.App, path string) (routeFile, error) {
 // lookupEnv keeps the variables that decoding asks for, so that no others are sent to a node.
 // Variables are replaced before types are looked up, so this includes those of unknown types.
 func (f routeFile) lookupEnv(name string) (string, bool) {
-	value, ok := os.LookupEnv(name)
+	value, ok := f.folder.LookupEnv(name)
 	if ok {
 		f.Env[name] = value
 	}

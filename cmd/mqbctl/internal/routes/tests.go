@@ -12,6 +12,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/routetest"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors/builtin"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/route"
 )
@@ -51,7 +52,7 @@ func TestCommand(c *cli.App) *cobra.Command {
 				return err
 			}
 
-			report, err := routetest.Run(cmd.Context(), builtin.Registry(), file, text, route.OverridesFrom(os.Environ()))
+			report, err := routetest.Run(codestep.WithFolder(cmd.Context(), codestep.Beside(args[0])), builtin.Registry(), file, text, route.OverridesFrom(os.Environ()))
 			if err != nil {
 				return err
 			}

@@ -26,6 +26,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/memory"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/heap"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -84,7 +85,7 @@ func runFile(ctx context.Context, c *cli.App, path string, o Options) error {
 	j := Job{
 		Name: name, Text: text, Options: o, Registry: builtin.Registry(),
 		Resume: "run the same command again to continue",
-		env:    os.LookupEnv, overrides: route.OverridesFrom(os.Environ()),
+		env:    codestep.Beside(path).LookupEnv, overrides: route.OverridesFrom(os.Environ()),
 		continued: datadir.HasState(o.DataDir),
 	}
 	if o.LogLevel == "" && !o.Follow {
