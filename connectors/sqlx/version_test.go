@@ -20,8 +20,10 @@ func records(payloads ...string) *feed {
 }
 
 // versionedTables are written with different statements. In MySQL, a second unique index rules out an upsert.
+// Records with and without a value for a default need different ones too.
 var versionedTables = map[string]string{
 	"one index":   "CREATE TABLE t (id int PRIMARY KEY, a text, n bigint, z text, other int)",
+	"a default":   "CREATE TABLE t (id int PRIMARY KEY, a text, n bigint, z text, other int DEFAULT 0)",
 	"two indexes": "CREATE TABLE t (id int PRIMARY KEY, a text, n bigint, z text, other int UNIQUE)",
 }
 
@@ -45,7 +47,7 @@ func TestVersionKeepsTheHigherRow(t *testing.T) {
 		db.exec("INSERT INTO t (id, a, z) VALUES (4, 'old', 'old')")
 		output := db.start(sqlx.Config{Version: "n"}, "id")
 
-		output.apply(t, records(row(1, `"10"`, "ten"), row(1, `"9"`, "nine"), row(2, "5", "first"), row(2, "5", "second"), row(2, "4", "four"), row(3, "1", "one")))
+		output.apply(t, records(row(1, `"10"`, "ten"), row(1, `"9"`, "nine"), `{"id":2,"a":"first","n":5,"other":1}`, row(2, "5", "second"), row(2, "4", "four"), row(3, "1", "one")))
 		db.expect("id, a, n, z", "1|ten|10|ten 2|second|5|second 3|one|1|one 4|old|-|old")
 
 		output.apply(t, records(row(1, "9", "nine"), row(2, "5", "third"), row(3, "2", "two"), row(4, "-1", "new")))
@@ -164,7 +166,7 @@ func TestVersionHoldsBetweenPartitions(t *testing.T) {
 			for p, output := range outputs {
 				order := rand.Perm(keys)
 				batch := batchOf(keys, func(i int) string {
-					return fmt.Sprintf(`{"id":%d,"n":%d,"a":"%[2]d"}`, round*keys+order[i], (p+order[i])%partitions)
+					return fmt.Sprintf(`{"id":%d,"n":%d,"a":"%[2]d"%s}`, round*keys+order[i], (p+order[i])%partitions, strings.Repeat(`,"other":null`, i%2))
 				})
 				writers.Go(func() { commitDespiteDeadlocks(t, output, batch) })
 			}
@@ -178,7 +180,8 @@ func TestVersionHoldsBetweenPartitions(t *testing.T) {
 	})
 }
 
-// commitDespiteDeadlocks tries again like a route. It must refuse no record.
+// commitDespiteDeadlocks tries again like a route. It must refuse no record. Only MySQL, which notices a deadlock at once,
+// may have one.
 func commitDespiteDeadlocks(t *testing.T, output *run, batch *message.Batch) {
 	for {
 		err := output.commit(t.Context(), batch)
@@ -186,8 +189,8 @@ func commitDespiteDeadlocks(t *testing.T, output *run, batch *message.Batch) {
 			return
 		}
 
-		if t.Log(err); !strings.Contains(err.Error(), "Deadlock") {
-			t.Error("not a deadlock")
+		if t.Log(err); !strings.Contains(err.Error(), "Error 1213") {
+			t.Error("not a deadlock of MySQL")
 			return
 		}
 	}

@@ -78,6 +78,12 @@ func (x *Target) CopyStatement(kind RowKind, distinct bool) *CopyStatement {
 	return f
 }
 
+// KeyRanksSQL returns a query for the rank of each key in NumberedTable, in the order of the rows.
+func (x *Target) KeyRanksSQL() string {
+	key := dialect.Postgres.QuoteNames(x.ColumnNames(x.Key)...)
+	return "SELECT dense_rank() OVER (ORDER BY " + key + ") FROM " + x.NumberedTable() + " ORDER BY " + dialect.Postgres.QuoteNames(x.orderColumn)
+}
+
 // CreateStageSQL returns the statements that create the temporary tables. Their columns have the same types as the
 // target, but no constraints, so that errors come from the target.
 func (x *Target) CreateStageSQL() []string {
@@ -98,8 +104,12 @@ func FormatClause(kind RowKind) string {
 
 // CopyReader reads rows [i, j) in the format of COPY. They must have the same kind.
 func CopyReader(txn *tx.Txn, i, j int) io.Reader {
-	rows := bytes.NewReader(txn.Encoded(i, j))
-	if txn.Kind(i)&TextRow != 0 {
+	return CopyStream(txn.Kind(i), bytes.NewReader(txn.Encoded(i, j)))
+}
+
+// CopyStream adds what COPY needs around encoded rows of one kind.
+func CopyStream(kind RowKind, rows io.Reader) io.Reader {
+	if kind&TextRow != 0 {
 		return rows
 	}
 

@@ -37,6 +37,8 @@ type postgresWriter struct {
 	stagedRows    int                         // rows since the temporary tables were truncated; guarded by connLock
 	singleRowTxns int                         // transactions to write row by row; guarded by connLock
 
+	sortedQueue *pipeline // of upsertSorted; guarded by connLock
+
 	isNamed    bool // it writes one table of a template
 	keepsOrder bool // the upserts of this transaction are written one by one; guarded by connLock
 }
@@ -259,6 +261,8 @@ func (w *postgresWriter) sendRows(ctx context.Context, txn *tx.Txn, i, j int, fi
 		return w.sendTables(ctx, i, j, first)
 	case target != nil && target.Key != nil && (w.keepsOrder || !w.hasStage(target) || apply.HasChanges(txn, i, j)):
 		return w.applyRows(ctx, target, txn, i, j, first)
+	case target != nil && target.Version >= 0 && txn.SameKind(i, j) < j:
+		return w.upsertSorted(ctx, target, txn, i, j, first)
 	case target != nil:
 		return w.copyRows(ctx, target, txn, i, j, first)
 	case w.list != nil:
