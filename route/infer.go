@@ -353,6 +353,7 @@ func (j *legJudge) judgeLeg() {
 		j.limitGuarantee(AtLeastOnce, j.sink.Raise)
 	}
 
+	j.checkWriteOrder()
 	j.checkDurability()
 	j.checkBadRecords()
 }

@@ -151,12 +151,31 @@ func (j *legJudge) explainKey() {
 	}
 
 	replaces := key.Replaces || j.source.Versioned && j.sink.Updates && j.sink.Repeat == RepeatByKey
-	if replaces && (!key.ComparesVersions || !j.source.Versioned) {
+	if replaces && key.Version == "" && (!key.ComparesVersions || !j.source.Versioned) {
 		j.addCondition("no repeat arrives after a newer record with its key, unless the output compares versions (otherwise the repeat replaces the newer record)")
 	}
 
 	if j.source.Versioned && j.source.CountsRows {
 		j.addCondition("no row is deleted or gets another key while the first copy is interrupted (otherwise the output may keep the old row)")
+	}
+}
+
+// checkWriteOrder names what keeps the newest result of a stage such as aggregate in an output that replaces by key.
+// Partitions commit independently, so an older result of one may be written after a newer result of another.
+func (j *legJudge) checkWriteOrder() {
+	if j.key == nil || !j.key.Replaces {
+		return
+	}
+
+	if j.key.Version != "" {
+		j.addCondition("a newer record has a higher value in " + j.key.Version + " than older ones with its key")
+		return
+	}
+
+	for _, s := range j.stages {
+		if keeper, ok := s.middleware.Config.(StateKeeper); ok && s.Edits && len(keeper.States()) > 0 {
+			j.addCondition("each key of " + s.name + " comes from one partition, unless the output has a version (otherwise an older result may replace a newer one)")
+		}
 	}
 }
 

@@ -46,6 +46,8 @@ type RecordKey struct {
 	Obstacle string
 	// Replaces means that a record replaces the one with its key. Otherwise the first one stays.
 	Replaces bool
+	// Version is the field by which the output tells an older record from a newer one, or "". An older one replaces nothing.
+	Version string
 	// ComparesVersions means that a change never replaces a newer one, if required_delivery is effectively-once.
 	ComparesVersions bool
 	// WantsCopiedChanges means that it also wants the changes that copied rows include. A row then goes back to

@@ -164,6 +164,10 @@ func (a *applier) update(ctx context.Context, rows []int) error {
 		case actionMarkAll:
 			return appendMark(dst, a.guarded(allDocuments, row), a.sink.config.DeletedColumn)
 		default:
+			if versions := a.sink.versions; versions != nil {
+				return versions.appendUpsert(dst, a.docs.filter(row), a.docs.at(row), action == actionMerge, !a.docs.rows[row].onlyUpdates)
+			}
+
 			return appendReplace(dst, a.docs.filter(row), a.docs.at(row), action == actionMerge, !a.docs.rows[row].onlyUpdates)
 		}
 	})
@@ -228,6 +232,8 @@ func (a *applier) refuse(fault mongo.WriteError) error {
 	err := a.sink.rowError(fault)
 	if fault.Code == codeImmutableField {
 		err = &connectors.Error{Class: connectors.ClassData, Err: fault, Hint: "the document with this key has another _id; delete it, or remove _id from the payload"}
+	} else if fault.Code == codeConversionFailure && a.sink.versions != nil {
+		err = a.sink.dataError(a.sink.versions.otherTypeError())
 	}
 
 	if a.refused.Add(fault.Index, err); a.inTransaction {

@@ -133,6 +133,7 @@ const (
 	codeImmutableField      = 66
 	codeIndexDiffers        = 85
 	codeIndexNameTaken      = 86
+	codeConversionFailure   = 241
 	codeTransactionExpired  = 290
 	codeTransactionTooLarge = 388
 )

@@ -132,16 +132,20 @@ func appendReplace(dst, filter, doc []byte, merges, mayInsert bool) []byte {
 	dst, pipeline := beginDocument(dst, bson.TypeArray, "u")
 	dst, stage := beginDocument(dst, bson.TypeEmbeddedDocument, "0")
 	dst, root := beginDocument(dst, bson.TypeEmbeddedDocument, "$replaceWith")
-
-	if merges {
-		var objects, literal int
-		dst, objects = beginDocument(dst, bson.TypeArray, "$mergeObjects")
-		dst = appendText(appendHeader(dst, bson.TypeString, "0"), []byte("$$ROOT"))
-		dst, literal = beginDocument(dst, bson.TypeEmbeddedDocument, "1")
-		dst = endDocument(endDocument(appendDocumentField(dst, "$literal", doc), literal), objects)
-	} else {
-		dst = appendDocumentField(dst, "$literal", doc)
-	}
+	dst = appendReplacement(dst, doc, merges)
 
 	return endDocument(endDocument(endDocument(endDocument(dst, root), stage), pipeline), start)
+}
+
+// appendReplacement appends the operator of a pipeline that gives the new document.
+func appendReplacement(dst, doc []byte, merges bool) []byte {
+	if !merges {
+		return appendDocumentField(dst, "$literal", doc)
+	}
+
+	dst, objects := beginDocument(dst, bson.TypeArray, "$mergeObjects")
+	dst = appendText(appendHeader(dst, bson.TypeString, "0"), []byte("$$ROOT"))
+	dst, literal := beginDocument(dst, bson.TypeEmbeddedDocument, "1")
+
+	return endDocument(endDocument(appendDocumentField(dst, "$literal", doc), literal), objects)
 }

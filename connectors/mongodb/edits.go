@@ -102,7 +102,7 @@ func templateKey(text string) (key []string) {
 
 // hasChangeSettings reports whether the user has said that all messages are rows or changes.
 func (c *Config) hasChangeSettings() bool {
-	return c.Key != nil || c.Operation != "" || c.Marks() || c.OnDelete == "ignore" || c.OnTruncate == "ignore"
+	return c.Key != nil || c.Version != "" || c.Operation != "" || c.Marks() || c.OnDelete == "ignore" || c.OnTruncate == "ignore"
 }
 
 // hasKey reports whether message i identifies its document. Without key and id_field, that needs an _id.
@@ -156,7 +156,11 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 		return dst, err
 	}
 
-	if out.action, err = e.actionOf(change); err != nil {
+	if out.action, err = e.actionOf(change); err == nil && e.config.Version != "" {
+		out.action, err = versionedAction(out.action, change)
+	}
+
+	if err != nil {
 		return dst, err
 	}
 
@@ -181,6 +185,12 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 		e.fields.unchanged = change.Unchanged
 		if dst, err = e.appendDocument(dst, batch, i, isJSON, isObject); err != nil {
 			return dst, err
+		}
+
+		if e.config.Version != "" {
+			if err := checkRecordVersion(dst[out.from:], e.config.Version); err != nil {
+				return dst, err
+			}
 		}
 
 		if out.action == actionPut && needsPipeline(dst[out.from:]) {

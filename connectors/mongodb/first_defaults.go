@@ -16,7 +16,7 @@ func (c *Config) KeepFirstDefaults(first route.FirstDefaults) {
 		first.Keep("value_types", &c.ValueTypes, "json")
 	}
 
-	if c.changeKey() != nil && !slices.ContainsFunc([]string{"key", "operation", "on_delete", "on_truncate"}, first.IsSet) {
+	if c.changeKey() != nil && !slices.ContainsFunc([]string{"key", "version", "operation", "on_delete", "on_truncate"}, first.IsSet) {
 		c.onlyInserts = true
 		first.Note("on_delete", "existing documents are neither deleted nor updated")
 	}

@@ -50,7 +50,8 @@ type Config struct {
 	CappedSize    int64         `yaml:"capped_size_bytes" min:"1" doc:"Output: create a missing collection with this size. The server then deletes the oldest documents."`
 
 	// Key is a pointer so that Config stays comparable.
-	Key *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins. A missing unique index on them is created. With a template in collection, auto means the key of each source table."`
+	Key     *[]string `yaml:"key" scalar:"true" doc:"Output, with format: raw. One or more top-level fields that identify a document, instead of its _id. The last message of a key wins, unless version is set. A missing unique index on them is created. With a template in collection, auto means the key of each source table."`
+	Version string    `yaml:"version" doc:"Output, with format: raw, and key or id_field. A top-level field with a number or a date, such as a count. A record replaces the document with its key unless that document has a higher value. A record without the field is bad. So is a delete, unless on_delete is ignore."`
 	changes.ApplySettings
 	ValueTypes string `yaml:"value_types" default:"native" enum:"native|json" doc:"Output, with format: raw: how values of SQL columns are stored. native: as dates, decimals, binary data and so on. json: as the payload spells them, so mostly as strings. An _id or a key of one field keeps the spelling that the collection has."`
 	OnInexact  string `yaml:"on_inexact" enum:"fail|round" doc:"Output, with format: raw: what to do with a time that has microseconds, or a decimal with more than 34 digits. fail applies on_error to the record. round stores the nearest value. Unset, times outside keys are cut to milliseconds."`
@@ -114,7 +115,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 		}
 	}
 
-	return slices.Concat(errs, c.validatePartitions(side), c.validateChanges(side), c.TLS.Validate())
+	return slices.Concat(errs, c.validatePartitions(side), c.validateChanges(side), c.validateVersion(side), c.TLS.Validate())
 }
 
 // validateChanges checks the settings for rows and their changes.
@@ -165,7 +166,7 @@ func (c *Config) TakesLetters(any) *route.ConfigError {
 		return tables.RefuseInDLQ("collection", c.Collection)
 	}
 
-	return &route.ConfigError{Msg: "a dlq stores each dead letter as a new document", Hint: "remove key, operation, on_delete and on_truncate"}
+	return &route.ConfigError{Msg: "a dlq stores each dead letter as a new document", Hint: "remove key, version, operation, on_delete and on_truncate"}
 }
 
 // Reads reports whether the input would read what an output writes.
@@ -276,7 +277,7 @@ func newSink(config any, site connectors.Site) (connectors.Sink, error) {
 		return nil, err
 	}
 
-	sink := &sink{client: client{config: c, spec: site.Spec}, template: template}
+	sink := &sink{client: client{config: c, spec: site.Spec}, template: template, versions: newVersionTest(c.Version)}
 	switch {
 	case c.answers() && site.Leg != "":
 		return nil, connectors.Permanent(fmt.Errorf("route %s: mongodb: %w", site.Spec.Name, errNoAnswer), "use this output in request.to")

@@ -10,7 +10,7 @@ var _ route.KeyedOutput = (*Config)(nil)
 
 // RecordKey implements route.KeyedOutput. Without key and id_field, only the id of a message is certain.
 func (c *Config) RecordKey() *route.RecordKey {
-	key := &route.RecordKey{Replaces: c.hasChangeSettings(), Why: "there is one document for each key"}
+	key := &route.RecordKey{Replaces: c.hasChangeSettings(), Version: c.Version, Why: "there is one document for each key"}
 	switch {
 	case c.answers() || c.IDField == "" && c.Key == nil:
 		return nil

@@ -28,6 +28,7 @@ import (
 type sink struct {
 	client
 	template *collectionTemplate // nil if the collection is fixed
+	versions *versionTest        // nil without the key version
 }
 
 // Check implements connectors.Sink.

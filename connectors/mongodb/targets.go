@@ -119,12 +119,12 @@ func (s *sink) openNamed(ctx context.Context, coll *mongo.Collection, sourceKey 
 		}
 
 		config.Key = &sourceKey
-		if errs := config.validateChanges(route.Output); len(errs) > 0 {
+		if errs := slices.Concat(config.validateChanges(route.Output), config.validateVersion(route.Output)); len(errs) > 0 {
 			return nil, tables.BadRecord("collection %s can't have the key %q: %v", coll.Name(), sourceKey, errs[0])
 		}
 	}
 
-	named := &sink{client: client{config: &config, spec: s.spec, conn: coll.Database().Client()}}
+	named := &sink{client: client{config: &config, spec: s.spec, conn: coll.Database().Client()}, versions: s.versions}
 	claim.Removals = claim.Removals.ForTable()
 	if err := s.template.loops.CheckTable(ctx, named, claim.Removals.Output, claim.Log); err != nil {
 		return nil, err

@@ -235,6 +235,10 @@ const (
 	// conflictTries bounds how often a transaction is repeated after a conflict with
 	// another writer.
 	conflictTries = 10
+	// versionedTries replaces it in an output with a version, whose partitions are expected to share keys.
+	versionedTries = 100
+	// longestPause bounds the pause between two tries, which doubles from a millisecond.
+	longestPause = 512 * time.Millisecond
 	// searchAfterRepeat is how many transactions look for existing documents first, after
 	// one of them existed. Such documents often come together.
 	searchAfterRepeat = 64
@@ -253,20 +257,30 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 	rows := t.docs.all()
 	slices.SortStableFunc(rows, func(a, b int) int { return t.docs.rows[a].part - t.docs.rows[b].part })
 
+	var inOrder []int // all rows, while rows has only the newest
+	tries := conflictTries
+	if versions := w.sink.versions; versions != nil {
+		inOrder, rows, tries = rows, versions.newestRows(&t.docs, rows), versionedTries
+	}
+
 	w.searching = max(0, w.searching-1)
-	for try := 0; ; {
+	for pause := time.Millisecond; ; {
 		repeated, err := w.commit(ctx, t, &rows, swap)
+		_, isRefused := errors.AsType[*connectors.RowsError](err)
+
 		var labels mongo.LabeledError
 		switch {
+		case isRefused && inOrder != nil: // the order may be the reason, for example with a second unique index
+			rows, inOrder = inOrder, nil
 		case repeated:
 			w.searching = searchAfterRepeat
 		case err == nil:
 			w.displaced.Commit()
 			return nil
-		case errors.As(err, &labels) && labels.HasErrorLabel("TransientTransactionError") && try < conflictTries && ctx.Err() == nil:
-			_ = wait.Sleep(ctx, time.Millisecond<<try)
+		case errors.As(err, &labels) && labels.HasErrorLabel("TransientTransactionError") && tries > 0 && ctx.Err() == nil:
+			_ = wait.Sleep(ctx, pause)
 
-			try++
+			tries, pause = tries-1, min(2*pause, longestPause)
 		default:
 			if err = w.resolve(ctx, swap, err); err == nil {
 				w.displaced.Commit()
@@ -284,6 +298,11 @@ var errUnconfirmed = errors.New("the commit was not confirmed")
 // is locked only briefly. repeated means that the document of a row exists, so the server
 // has ended the transaction. If a search has missed that document, the row was removed from rows.
 func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connectors.Swap) (repeated bool, err error) {
+	// The next owner ends this session only once. A run that wakes up after that must not lock documents again.
+	if err := w.gate(); err != nil {
+		return false, err
+	}
+
 	if err := w.session.StartTransaction(); err != nil {
 		return false, err
 	}
@@ -291,9 +310,7 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	committed := false
 	defer func() {
 		if !committed {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			defer cancel()
-			_ = w.session.AbortTransaction(ctx)
+			w.abort(ctx)
 		}
 	}()
 
@@ -330,6 +347,19 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	committed = true
 	hook.At("tx.committed")
 	return false, nil
+}
+
+// abort ends the transaction. Otherwise its documents stay locked until the server does so, after a minute.
+func (w *txWriter) abort(ctx context.Context) {
+	wasInterrupted := ctx.Err() != nil
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+
+	if wasInterrupted { // the server may still run a command, for which an abort would wait
+		_ = w.store.EndSession(ctx, ckpt.SessionName(w.session))
+	}
+
+	_ = w.session.AbortTransaction(ctx)
 }
 
 // resolve finds out how a failed commit ended. If another run holds the record, the result is a

@@ -112,7 +112,7 @@ func (c *Config) RecordKey() *route.RecordKey {
 	if c.Key != nil {
 		return &route.RecordKey{
 			Parts:    tables.KeyParts(c.Table, c.Key),
-			Replaces: true, Why: "a row replaces the one with its key", Condition: "each record has a value for the key",
+			Replaces: true, Version: c.Version, Why: "a row replaces the one with its key", Condition: "each record has a value for the key",
 		}
 	}
 
