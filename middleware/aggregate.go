@@ -42,7 +42,7 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*AggregateConfig)
-			scope := site.Spec.StateScope(c)
+			scope, watchesWriters := site.Spec.StateScope(c), keepsLastWrite(site.Spec, c)
 			if site.Spec.WritesCSV() {
 				c = c.compileForRows()
 			}
@@ -53,7 +53,10 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 				url = "memory://?max_keys=" + strconv.Itoa(most)
 			}
 
-			return newAggregateStage(c, url, scope, site, open), nil
+			stage := newAggregateStage(c, url, scope, site, open)
+			stage.watchesWriters = watchesWriters
+
+			return stage, nil
 		},
 		OwnState: func(config any, site connectors.Site) []connectors.StateServer {
 			return state.Servers(config.(*AggregateConfig).Store, storeOptions(aggregatePrefix, site))
@@ -119,6 +122,10 @@ func (*AggregateConfig) Summary() string {
 		"| `ema(f, 0.01)`, `ema(f, 5m)` | Moving average. A new value has a weight of 0.01, or a value's weight halves every 5 minutes |\n" +
 		"| `ema_variance`, `ema_stddev` | The same for the variance and the standard deviation |\n" +
 		"| `decayed_count(5m)`, `decayed_sum(f, 5m)` | A message's weight halves every 5 minutes |\n\n" +
+		"`sum`, `min`, `max` and `last` are exact to 38 significant digits. A longer value or sum is rounded half to even, with a warning in the log. " +
+		"The other functions use binary floats, which have about 15 digits.\n\n" +
+		"If an output keeps one row for each key, and a key comes from several partitions, set the output's `version` to a `count`. " +
+		"Otherwise an older result may be written last. See [the recipe](../../recipes/totals.md).\n\n" +
 		"For anything else, use an `expression`, for example `{sum: (state.sum ?? 0) + value}`.\n\n" +
 		"A message that is read again after a crash isn't counted twice, and gets the same result again, unless it comes from a queue. " +
 		"For that, the store also has the results that aren't durable in the output yet, under keys that start with `mqb.results`. " +

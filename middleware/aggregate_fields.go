@@ -116,14 +116,17 @@ func isFinite(x float64) bool { return !math.IsNaN(x) && !math.IsInf(x, 0) }
 // accumulator holds weighted moments of the values of a field: the sum of their weights and of
 // the squares of these, the mean, the sum of squared deviations, and the sum of the values. Total
 // and Mean are redundant, but both are needed to round as mq-bridge does. For sum, min, max and last,
-// Mean is the value itself.
+// Mean and Digits are the exactNumber itself. Releases that don't know Digits drop it, and continue from Mean.
 type accumulator struct {
 	Weight   float64 `json:"w"`
 	Weights2 float64 `json:"w2,omitempty"`
 	Mean     float64 `json:"m,omitempty"`
 	Squares  float64 `json:"s,omitempty"`
 	Total    float64 `json:"t,omitempty"`
+	Digits   string  `json:"d,omitempty"`
 }
+
+func (a *accumulator) exact() exactNumber { return exactNumber{float: a.Mean, digits: a.Digits} }
 
 // decay reduces the weight of what was added.
 func (a *accumulator) decay(factor float64) {
@@ -153,25 +156,45 @@ func (a *accumulator) variance() (v float64, ok bool) {
 	return max(0, a.Squares) / freedom, true
 }
 
-// fold adds a message to the accumulator. elapsed is the time since the newest message, and
-// below 0 for one that is late.
-func (f *aggregateField) fold(a *accumulator, x, elapsed float64) {
-	weight := f.fade(a, elapsed)
-	switch isFirst := a.Weight == 0; f.function {
+// fold adds the value of a message to the accumulator. x is that value as a float. elapsed is the time since the
+// newest message, and below 0 for one that is late.
+func (f *aggregateField) fold(a *accumulator, value gjson.Result, x, elapsed float64) (isRounded bool) {
+	if f.isExact() {
+		return f.foldExact(a, value, x, elapsed)
+	}
+
+	a.Digits = "" // the field may have had another function
+	switch weight := f.fade(a, elapsed); f.function {
 	case "count", "decayed_count":
 		a.Weight += weight
-	case "sum", "decayed_sum":
+	case "decayed_sum":
 		a.Mean += x * weight
-		a.Weight = 1
-	case "min", "max", "last":
-		if isFirst || f.function == "min" && x < a.Mean || f.function == "max" && x > a.Mean || f.function == "last" && elapsed >= 0 {
-			a.Mean = x
-		}
-
 		a.Weight = 1
 	default:
 		a.add(x, weight)
 	}
+
+	return false
+}
+
+func (f *aggregateField) isExact() bool {
+	return f.function == "sum" || f.function == "min" || f.function == "max" || f.function == "last"
+}
+
+// foldExact is fold for sum, min, max and last.
+func (f *aggregateField) foldExact(a *accumulator, value gjson.Result, x, elapsed float64) bool {
+	n, isRounded := exactNumberOf(value, x)
+	switch {
+	case f.function == "sum":
+		sum, isSumRounded := a.exact().plus(n)
+		n, isRounded = sum, isRounded || isSumRounded
+	case a.Weight == 0: // the first value
+	case f.function == "min" && n.compare(a.exact()) >= 0, f.function == "max" && n.compare(a.exact()) <= 0, f.function == "last" && elapsed < 0:
+		n, isRounded = a.exact(), false
+	}
+
+	a.Weight, a.Mean, a.Digits = 1, n.float, n.digits
+	return isRounded
 }
 
 // fade reduces the weight of older messages, and returns that of a new one.
@@ -223,7 +246,7 @@ func (f *aggregateField) result(a *accumulator) any {
 		return a.Total / a.Weight
 	}
 
-	return a.Mean
+	return a.exact().result()
 }
 
 // copyValues copies the aggregates of another state, without its positions.
@@ -238,22 +261,7 @@ func (s *aggregateState) copyValues(from *aggregateState) {
 }
 
 // foldFields computes the fields of an entry. After an error, the state must not be used.
-func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEntry, at float64, overwrite, wasCounted bool) ([]byte, error) {
-	values := make([]float64, len(entry.fields))
-	for k, f := range entry.fields {
-		if f.value == nil {
-			continue
-		}
-
-		value, _ := f.value.Value(b, i, "")
-		number, ok := numberOf(value)
-		if !ok {
-			return nil, fmt.Errorf("%s is missing or not a number", f.path)
-		}
-
-		values[k] = number
-	}
-
+func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, at float64, overwrite, wasCounted bool) ([]byte, error) {
 	elapsed := at - s.Time
 	if s.Time == 0 || overwrite {
 		elapsed = max(0, elapsed)
@@ -261,9 +269,18 @@ func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEnt
 
 	isFirst := len(s.Fields) == 0
 	out := make(map[string]any, len(entry.fields))
-	for k, f := range entry.fields {
-		a := s.Fields[f.name]
+	for _, f := range entry.fields {
+		var value gjson.Result
+		if f.value != nil {
+			value, _ = f.value.Value(b, i, "")
+		}
 
+		x, ok := numberOf(value)
+		if !ok && f.value != nil {
+			return nil, fmt.Errorf("%s is missing or not a number", f.path)
+		}
+
+		a := s.Fields[f.name]
 		if entry.Emit == "previous" {
 			before := a
 			if f.alpha == 0 && elapsed > 0 {
@@ -273,8 +290,8 @@ func (s *aggregateState) foldFields(b *message.Batch, i int, entry *AggregateEnt
 			out[f.name] = f.result(&before)
 		}
 
-		if !wasCounted {
-			f.fold(&a, values[k], elapsed)
+		if !wasCounted && f.fold(&a, value, x, elapsed) {
+			m.stage.warnings.warnOfRounding(m.log, entry, f.name)
 		}
 
 		if !isFinite(a.Mean) || !isFinite(a.Squares) || !isFinite(a.Total) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/timetext"
 	"github.com/mqbridge/mqb/internal/wait"
@@ -33,6 +35,9 @@ type aggregateStage struct {
 	isAtomic bool
 	// turn holds a token while a partition of this node tries again after a conflict.
 	turn chan struct{}
+	// watchesWriters means that a key with several partitions deserves a warning, see keepsLastWrite.
+	watchesWriters bool
+	warnings       aggregateWarnings
 }
 
 func newAggregateStage(c *AggregateConfig, url string, scope route.StateScope, site connectors.Site, open StateOpener) *aggregateStage {
@@ -67,8 +72,12 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 		entry.output.WarnTo(claim.Log)
 	}
 
-	m := &aggregate{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()),
+	m := &aggregate{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()), log: claim.Log,
 		drafts: make([]aggregateState, len(s.config.entries)), bodiless: jsonfield.Bodiless(s.site.HasCallers() && !s.config.readsFields())}
+	if s.watchesWriters {
+		m.writer = claim.Route + "/" + claim.Partition.ID
+	}
+
 	if m.scopes, err = s.claimScopes(ctx, store); err != nil {
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
@@ -119,6 +128,8 @@ type aggregate struct {
 	onError   route.OnError // of the route
 	store     state.Store
 	partition string
+	writer    string // see aggregateState.Writer
+	log       *slog.Logger
 	drafts    []aggregateState // of each entry, until the message is accepted
 	scratch   []byte
 	input     []byte // of an expression
@@ -142,6 +153,9 @@ type aggregateState struct {
 	Pages map[string]uint64 `json:"pages,omitempty"`
 	// Pruned means that Read lacks partitions whose messages are all durable.
 	Pruned bool `json:"pruned,omitempty"`
+	// Writer is the partition that changed the state last, if the stage watches that. Unlike the names in
+	// Read, it stays the same after a reset.
+	Writer string `json:"writer,omitempty"`
 
 	version int64
 	changed bool
@@ -202,6 +216,7 @@ func (m *aggregate) tryBatch(ctx context.Context, b *message.Batch) error {
 		return fmt.Errorf("aggregate: %w", err)
 	}
 
+	hook.At("aggregate.saved")
 	m.journal.endBatch(b.End.Sort)
 	return m.writeResults(b, results)
 }
@@ -287,6 +302,11 @@ func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states m
 
 	for k, key := range keys {
 		if s := states[key]; results[k].err == nil && !m.config.ReadOnly && !s.hasCounted(end) {
+			if m.writer != "" && s.Writer != "" && s.Writer != m.writer {
+				m.stage.warnings.warnOfSecondPartition(m.log, m.config.entries[k])
+			}
+
+			s.Writer = m.writer
 			s.copyValues(&m.drafts[k])
 			s.markCounted(m.partition, end)
 		}
@@ -364,7 +384,7 @@ func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggr
 		f.result, f.err = m.foldExpression(b, i, entry, s, wasCounted)
 	} else {
 		f.late = timed && at < s.Time && string(overwrite) != "true"
-		f.result, f.err = s.foldFields(b, i, entry, at, string(overwrite) == "true", wasCounted)
+		f.result, f.err = m.foldFields(b, i, entry, s, at, string(overwrite) == "true", wasCounted)
 	}
 
 	return f

@@ -22,12 +22,15 @@ import (
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
 const (
 	lockTimeout = 5 * time.Second
 	callTimeout = 30 * time.Second
+	// frozenTimeout ends the transaction of a frozen node, whose locks keep other nodes from saving the same keys.
+	frozenTimeout = 10 * time.Second
 	// chunkRows is the number of rows in a statement. It stays below the limits on parameters.
 	chunkRows = 500
 	// sweepInterval is the time between two deletions of expired values.
@@ -95,7 +98,7 @@ type sqlStore struct {
 
 func openPostgres(ctx context.Context, rawURL string, opt Options) (Store, error) {
 	rawURL, table := splitTable(rawURL, opt.Table)
-	cfg, err := postgres.Parse(rawURL, postgres.Options{ApplicationName: "mqb state", LockTimeout: lockTimeout, StatementTimeout: callTimeout, Access: opt.Access})
+	cfg, err := postgres.Parse(rawURL, postgres.Options{ApplicationName: "mqb state", LockTimeout: lockTimeout, StatementTimeout: callTimeout, IdleInTransaction: frozenTimeout, Access: opt.Access})
 	if err != nil {
 		return nil, err
 	}
@@ -305,6 +308,7 @@ func (s *sqlStore) saveAll(ctx context.Context, values map[string]Value, ttl tim
 		}
 	}
 
+	hook.At("state.locked")
 	return tx.Commit()
 }
 

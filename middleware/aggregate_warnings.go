@@ -1,0 +1,44 @@
+package middleware
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/route"
+)
+
+// aggregateWarnings gives each warning of an aggregate once on a node.
+type aggregateWarnings struct {
+	rounding, secondPartition sync.Once
+}
+
+func (w *aggregateWarnings) warnOfRounding(log *slog.Logger, entry *AggregateEntry, field string) {
+	w.rounding.Do(func() {
+		log.Warn(fmt.Sprintf("aggregate: %s.%s is rounded: it keeps %d digits (to choose how, round the values in an earlier step)", entry.Into, field, exactDigits), logging.Surprise)
+	})
+}
+
+func (w *aggregateWarnings) warnOfSecondPartition(log *slog.Logger, entry *AggregateEntry) {
+	w.secondPartition.Do(func() {
+		log.Warn(fmt.Sprintf("aggregate: a key of %s comes from several partitions, so the output may replace a newer result with an older one "+
+			"(set the output's version to a count of the aggregate; if it has no such setting, partition the input by the key)", entry.Into), logging.Surprise)
+	})
+}
+
+// keepsLastWrite reports whether the results of an aggregate reach an output in which the last write of a key wins.
+func keepsLastWrite(spec *route.Spec, c *AggregateConfig) bool {
+	isOwn := func(m route.Middleware) bool { return m.Config == c }
+
+	return slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
+		output, ok := leg.Endpoint.Config.(route.KeyedOutput)
+		if !ok || !slices.ContainsFunc(slices.Concat(spec.Input.Middlewares, leg.Middlewares()), isOwn) {
+			return false
+		}
+
+		key := output.RecordKey()
+		return key != nil && key.Replaces && key.Version == ""
+	})
+}
