@@ -2,8 +2,8 @@ package expr
 
 import (
 	"crypto/hmac"
-	"crypto/md5"  //nolint:gosec // other systems ask for it
-	"crypto/sha1" //nolint:gosec // other systems ask for it
+	"crypto/md5"  // #nosec G501 -- other systems ask for it
+	"crypto/sha1" // #nosec G505 -- other systems ask for it
 	"crypto/sha256"
 	"crypto/sha512"
 	"encoding/base64"
