@@ -287,7 +287,7 @@ func startTotalsCluster(t *testing.T, hasOwnStores bool) *totalsCluster {
 		fleettest.Apply(t, c.nodes, string(route))
 	}
 
-	c.stopFeed = testkit.Feed(t, 200*time.Millisecond, c.feed.sendMinute)
+	c.stopFeed = testkit.Feed(t, 500*time.Millisecond, c.feed.sendMinute)
 	c.awaitProgress()
 
 	return c
