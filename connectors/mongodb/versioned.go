@@ -43,8 +43,7 @@ func (c *Config) validateVersion(side route.Side) (errs []error) {
 }
 
 var (
-	errVersionedDelete = cause.Blame(cause.Setup, errors.New("the output has a version, and a delete or a truncate has none to compare "+
-		"(remove version, or keep the documents with on_delete: ignore and on_truncate: ignore)"))
+	errVersionedDelete = cause.Blame(cause.Setup, errors.New("the output has a version, and a delete or a truncate has none to compare (remove version)"))
 	errVersionedUpdate = cause.Blame(cause.Setup, errors.New("the output has a version, so it takes only whole rows, "+
 		"but this update changes its key or lacks unchanged values (remove version)"))
 )
