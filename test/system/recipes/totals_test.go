@@ -244,12 +244,19 @@ func TestTotalsSurviveAKillAndCanBeRebuilt(t *testing.T) {
 	fleettest.Must(t, feed.isIn(output.read)())
 	fleettest.Must(t, postgresSays(t, output.store, "SELECT count(*) FROM mqb_aggregate_totals WHERE id = '"+onTotalsPage(t, `window:a/[^`+"`"+`]+`)+"'", "1")())
 
-	harness.PostgresExec(t, output.store, "TRUNCATE totals, mqb_aggregate_totals")
-	if out, err := r.mqbctl("checkpoint", "reset", "totals", "--data-dir", ".mqb", "--yes"); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	readAgain := func() {
+		if out, err := r.mqbctl("checkpoint", "reset", "totals", "--data-dir", ".mqb", "--yes"); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+
+		r.run()
 	}
 
-	r.run()
+	readAgain()
+	fleettest.Must(t, postgresSays(t, output.store, "SELECT sum(n) FROM totals", fmt.Sprint(2*feed.sent().sales()))())
+
+	harness.PostgresExec(t, output.store, "TRUNCATE totals, mqb_aggregate_totals")
+	readAgain()
 	fleettest.Must(t, feed.isIn(output.read)())
 }
 
