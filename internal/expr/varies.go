@@ -42,21 +42,25 @@ func calleeName(call *ast.CallNode) string {
 func callVaries(call *ast.CallNode, saysNow bool) bool {
 	name, arguments := calleeName(call), call.Arguments
 	switch name {
-	case "rand":
-		return true
 	case "method":
-		method := arguments[1].(*ast.StringNode).Value
-		return method == "isYesterday" || method == "isToday" || method == "isTomorrow"
-	case "duration":
-		return false
+		return alwaysVaries(arguments[1].(*ast.StringNode).Value)
 	case "d":
 		return len(arguments) == 0 || len(arguments) == 1 && mayBeText(arguments[0], func(text string) bool {
 			return !momentOf(text, time.UTC).valid // the name of a zone means the time there
 		})
 	}
 
-	takesDate := slices.ContainsFunc(secondsDefinitions, func(d definition) bool { return d.name == name })
-	return takesDate && saysNow && mayBeText(arguments[0], func(text string) bool { return text == "now" })
+	return alwaysVaries(name) || takesDate(name) && saysNow && mayBeText(arguments[0], func(text string) bool { return text == "now" })
+}
+
+// alwaysVaries reports whether a function or a method uses random numbers or the clock, whatever its arguments.
+func alwaysVaries(name string) bool {
+	return name == "rand" || name == "isYesterday" || name == "isToday" || name == "isTomorrow"
+}
+
+// takesDate reports whether a function reads the text "now" in its first argument as the current time.
+func takesDate(name string) bool {
+	return name != "duration" && slices.ContainsFunc(secondsDefinitions, func(d definition) bool { return d.name == name })
 }
 
 // mayBeText reports whether a node may give a text that matches.

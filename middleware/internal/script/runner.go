@@ -1,0 +1,109 @@
+package script
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"go.starlark.net/starlark"
+)
+
+// maxSpareBytes is the largest buffer that a runner keeps for the next record.
+const maxSpareBytes = 64 << 10
+
+// Runner runs a program for one worker.
+type Runner struct {
+	process *starlark.Function
+	meter   *meter
+	encoder encoder
+	results []Message
+}
+
+// NewRunner returns a runner with the limits of the program.
+func (p *Program) NewRunner() *Runner { return p.NewRunnerWithin(p.limits.Bytes) }
+
+// NewRunnerWithin returns a runner that may have fewer bytes for each record. If that's too few, the error is ErrBytes.
+func (p *Program) NewRunnerWithin(bytes int64) *Runner {
+	m := newMeter(Limits{Steps: p.limits.Steps, Bytes: min(bytes, p.limits.Bytes)})
+	return &Runner{process: p.process, meter: m, encoder: encoder{meter: m}}
+}
+
+// Run returns what the script makes of a message. The results may refer to in, and are valid until the next call.
+// An error is a verdict on the message, unless it is that of ctx.
+func (r *Runner) Run(ctx context.Context, in Message) ([]Message, error) {
+	r.reset()
+	r.meter.begin(ctx)
+
+	given := &message{meter: r.meter, base: in}
+	returned, err := starlark.Call(&r.meter.thread, r.process, starlark.Tuple{given}, nil)
+	if err != nil {
+		return nil, r.meter.explain(err)
+	}
+
+	if err := r.collect(given, returned); err != nil {
+		return nil, lineError(cmp.Or(r.meter.returnLine, r.process.Position().Line), err)
+	}
+
+	return r.results, nil
+}
+
+func (r *Runner) reset() {
+	clear(r.results)
+	r.results, r.encoder.text = r.results[:0], r.encoder.text[:0]
+	if cap(r.encoder.text) > maxSpareBytes || cap(r.results)*fieldBytes > maxSpareBytes {
+		r.results, r.encoder.text = nil, nil
+	}
+}
+
+// errNoResult keeps a forgotten return from dropping records.
+var errNoResult = errors.New("process returned nothing (end it with return msg, or return [] to drop the message)")
+
+func (r *Runner) collect(given *message, returned starlark.Value) error {
+	switch returned := returned.(type) {
+	case *starlark.List, starlark.Tuple:
+		for item := range starlark.Elements(returned.(starlark.Iterable)) {
+			if err := r.add(given, item); err != nil {
+				return fmt.Errorf("result %d: %w", len(r.results)+1, err)
+			}
+		}
+
+		return nil
+	case starlark.NoneType:
+		return errNoResult
+	}
+
+	return r.add(given, returned)
+}
+
+func (r *Runner) add(given *message, v starlark.Value) error {
+	var source message
+	switch v := v.(type) {
+	case *message:
+		source = *v
+	case *dict:
+		source = *given
+		source.payload = v
+	default:
+		return fmt.Errorf("a result %w (for other payloads, set msg.payload or msg.text)", wrongType("a message or a dict", v))
+	}
+
+	result, err := source.result(&r.encoder)
+	if err != nil {
+		return err
+	}
+
+	// The step copies each result, even if they share their bytes here.
+	size := fieldBytes + len(result.Key)
+	if source.payload == nil || view(result.Payload) == view(source.base.Payload) {
+		size += min(len(r.results), 1) * len(result.Payload)
+	}
+
+	for _, field := range result.Meta {
+		size += len(field.Name) + len(field.Value)
+	}
+
+	r.results = append(r.results, result)
+
+	return r.meter.allocate(1, size)
+}
