@@ -124,8 +124,13 @@ func (m *meter) formatValue(v starlark.Value, precision, verb string) (string, e
 		return "", errors.New("can't have places")
 	}
 
-	if convert := map[string]func(*meter, starlark.Value) (starlark.Value, error){"s": (*meter).str, "r": (*meter).repr}[verb]; convert != nil {
-		text, err := convert(m, v)
+	if verb == "s" || verb == "r" {
+		convert := m.str
+		if verb == "r" {
+			convert = m.repr
+		}
+
+		text, err := convert(v)
 		if err != nil {
 			return "", err
 		}

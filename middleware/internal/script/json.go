@@ -166,8 +166,15 @@ func (e *encoder) value(v starlark.Value, source string, depth int) (isSame bool
 		isUnchanged, err := e.object(v, depth)
 
 		return isSame && isUnchanged, e.restore(start, source, isUnchanged, err)
-	case *starlark.List, starlark.Tuple, *set:
-		isSame, err = e.list(v.(starlark.Iterable), source, depth)
+	case *set:
+		members, err := e.meter.items(v)
+		if err != nil {
+			return false, err
+		}
+
+		return e.value(starlark.Tuple(members), source, depth)
+	case *starlark.List, starlark.Tuple:
+		isSame, err = e.list(v.(starlark.Indexable), source, depth)
 		return isSame, e.restore(start, source, isSame, err)
 	default:
 		err = fmt.Errorf("a %s can't be part of a payload", v.Type())
@@ -207,7 +214,7 @@ func (e *encoder) string(text string) error {
 	return err
 }
 
-func (e *encoder) list(list starlark.Iterable, source string, depth int) (isSame bool, err error) {
+func (e *encoder) list(list starlark.Indexable, source string, depth int) (isSame bool, err error) {
 	if depth == jsontext.MaxDepth {
 		return false, errTooDeep
 	}
@@ -218,9 +225,8 @@ func (e *encoder) list(list starlark.Iterable, source string, depth int) (isSame
 	}
 
 	e.text = append(e.text, '[')
-	start := len(e.text)
-	for item := range starlark.Elements(list) {
-		if len(e.text) > start {
+	for i := range list.Len() {
+		if i > 0 {
 			e.text = append(e.text, ',')
 		}
 
@@ -229,7 +235,7 @@ func (e *encoder) list(list starlark.Iterable, source string, depth int) (isSame
 			oldItem = view(old.Value)
 		}
 
-		isSameItem, err := e.value(item, oldItem, depth+1)
+		isSameItem, err := e.value(list.Index(i), oldItem, depth+1)
 		if err != nil {
 			return false, err
 		}

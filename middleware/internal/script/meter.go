@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -194,6 +195,7 @@ func (m *meter) measure(v starlark.Value, depth int) (size int, err error) {
 		}
 	case starlark.Iterable: // such as codepoints(), which prints its text
 		size += len(v.String())
+		err = cmp.Or(err, m.allocate(size, 1))
 	}
 
 	return size, err

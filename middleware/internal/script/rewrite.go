@@ -2,6 +2,7 @@ package script
 
 import (
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"strconv"
@@ -352,13 +353,7 @@ func adviceForMethod(name string) string {
 		return fmt.Sprintf(" (call the function %s(x))", name)
 	}
 
-	var names []string
-	for known := range methods {
-		names = append(names, known)
-	}
-
-	slices.Sort(names)
-	if suggestion := wording.DidYouMean(name, names); suggestion != "" {
+	if suggestion := wording.DidYouMean(name, slices.Sorted(maps.Keys(methods))); suggestion != "" {
 		return " (" + suggestion + ")"
 	}
 

@@ -148,7 +148,7 @@ func TestErrorsNameTheLineAndAWayOut(t *testing.T) {
 func TestCompileFindsMistakes(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][2]string{
-		{body("return (msg"), "line 4: got end of file"},
+		{body("return (msg"), "want ')'"},
 		{body("return mgs"), "line 3: undefined: mgs"},
 		{body("return rand(3)"), "no random numbers"},
 		{body("return getattr(r, 'x')"), "line 3: undefined: getattr"},
