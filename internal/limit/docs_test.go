@@ -84,6 +84,11 @@ var constants = map[string][]string{
 		"internal/expr/value.go:maxNumberBytes",
 		"internal/expr/value.go:maxPlaces",
 	},
+	"a [script](../guides/scripts.md#limits)": {
+		"middleware/internal/script/number.go:maxDigits",
+		"middleware/internal/script/meter.go:maxCalls",
+		"middleware/internal/script/dict.go:maxTupleKeyBytes",
+	},
 	"digits":           {"internal/typed/fields/values.go:MaxDecimalDigits", "internal/typed/jsonschema/library.go:maxDigits"},
 	"a line of logfmt": {"middleware/internal/textparse/logfmt.go:maxKeys"},
 	"names":            {"internal/folders/namer.go:maxNameBytes", "internal/folders/namer.go:maxPathBytes", "checkpoint/once/entry.go:MaxKeyBytes"},

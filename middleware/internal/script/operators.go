@@ -102,13 +102,12 @@ func (m *meter) lengthen(op syntax.Token, x, y starlark.Value) (starlark.Value, 
 	}
 
 	var err error
-	switch count, countErr := starlark.AsInt32(y); {
+	switch _, isCount := y.(starlark.Int); {
 	case op == syntax.PLUS && x.Type() == y.Type():
 		err = m.allocate(starlark.Len(x)+starlark.Len(y)+1, size)
-	case op == syntax.STAR && countErr == nil:
+	case op == syntax.STAR && isCount:
+		count, _ := starlark.AsInt32(y) // the library refuses a larger one
 		err = m.allocate(max(0, count), starlark.Len(x)*size)
-	case op == syntax.STAR && y.Type() == "int":
-		err = countErr
 	default:
 		err = wrongOperands(op, x, y)
 	}
