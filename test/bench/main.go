@@ -43,7 +43,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills, of freezes and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, steps, steps-cheap, steps-neighbor, webhooks, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka, nodes-bucket, nodes-capture; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, kafka-verify, age (or age-idle, age-deleted), neighbors (or one, such as neighbors-locked), advice (or one, such as advice-connection), many-nodes, foreign-partitions or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics or nodes (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, steps, steps-cheap, steps-neighbor, script-jsonl, script-csv, webhooks, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka, nodes-bucket, nodes-capture; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, kafka-verify, age (or age-idle, age-deleted), neighbors (or one, such as neighbors-locked), advice (or one, such as advice-connection), many-nodes, foreign-partitions or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics or nodes (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -200,6 +200,8 @@ func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, fa
 		entry{name: "steps", make: w.stepsJob("JSONL → JSONL, five steps", ordinarySteps)},
 		entry{name: "steps-cheap", make: w.stepsJob("JSONL → JSONL, a cheap step", "[{remove_key: {}}]"), alone: true},
 		entry{name: "steps-neighbor", make: w.neighborJob},
+		entry{name: "script-jsonl", make: w.scriptJob("JSONL → JSONL, reshaped by a script", "raw")},
+		entry{name: "script-csv", make: w.scriptJob("CSV → JSONL, reshaped by a script", "csv")},
 		entry{name: "webhooks", make: w.webhooksJob},
 		entry{name: kafkaCopied.String(), make: w.kafkaPostgres, alone: true},
 	)
