@@ -128,3 +128,29 @@ func TestNewNodeLeavesADeletedRouteDeletedAndNoticesItsFile(t *testing.T) {
 		return slices.ContainsFunc(report.Checks, func(c api.Check) bool { return c.Check == "routes-file" && c.Verdict == api.VerdictFail })
 	})
 }
+
+func TestRoutesFileFollowsItsScripts(t *testing.T) {
+	t.Parallel()
+	coordinator, dir := memory.New(), t.TempDir()
+	t.Cleanup(func() { _ = coordinator.Close() })
+	file := &routesFile{
+		path:    mountRoutes(t, dir, "r: {enabled: false, input: {static: x, steps: [{script: {file: x.star}}]}}"),
+		catalog: catalog.New(catalog.Config{Coordinator: coordinator, Keys: lease.NewKeys("mqb"), Registry: builtin.Registry()}),
+		dataDir: dir, log: slog.New(slog.DiscardHandler), report: func(api.RoutesFile, []catalog.Result) {},
+	}
+	if err := file.start(t.Context()); err == nil {
+		t.Fatal("it starts without the script")
+	}
+
+	for _, result := range []string{"{'a': 1}", "{'a': 1}", "{}", "{'b': 2}", "{'b': 2}", "{'b': 2}"} {
+		if err := os.WriteFile(filepath.Join(dir, "x.star"), []byte("def process(msg): return "+result), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		file.poll(t.Context(), file.read())
+	}
+
+	if entry, err := file.catalog.Get(t.Context(), "r"); err != nil || entry.Route.Generation != 2 || !strings.Contains(entry.Route.Spec, "{'b': 2}") {
+		t.Errorf("route %+v, %v, status %+v", entry.Route, err, file.status)
+	}
+}

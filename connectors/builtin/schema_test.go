@@ -21,6 +21,10 @@ func decode(text string) error {
 			"CLICKHOUSE": "http://host:8123", "LISTEN": "0.0.0.0:8080", "SERVICE": "http://host",
 			"BUCKET": "s3://bucket/orders", "BUCKET_URL": "s3://bucket/orders", "MYSQL": "mysql://host/shop",
 		}
+		if strings.HasSuffix(name, ".star") {
+			return "def process(msg): return msg", true
+		}
+
 		return cmp.Or(values[name], "x"), true
 	}
 	_, err := route.Decode("f.yaml", []byte(text), builtin.Registry(), route.Options{LookupEnv: variables})

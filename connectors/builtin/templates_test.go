@@ -51,6 +51,7 @@ var takesTemplates = map[string]string{
 	"parse":           "from pattern",
 	"replace":         "pattern with",
 	"schema_registry": "key.schema key.subject schema subject",
+	"script":          "code",
 	"set":             "values",
 	"set_key":         "expression from",
 	"set_metadata":    "values",

@@ -32,6 +32,7 @@ var constants = map[string][]string{
 	"a `switch` that stores its choices": {"route/choices.go:maxChoiceBatch"},
 	"an expression":                      {"internal/expr/syntax.go:MaxLength", "internal/expr/syntax.go:maxNesting"},
 	"a regular expression":               {"internal/expr/pattern.go:maxPatternBytes", "internal/expr/pattern.go:maxPatternSize"},
+	"the file of a script":               {"internal/codestep/codestep.go:MaxFileBytes"},
 	"other files":                        {"daemon/options.go:maxConfigBytes", "internal/limit/limit.go:SettingsBytes"},
 	"a token file":                       {"internal/auth/file.go:maxFileBytes", "internal/auth/token.go:maxTokens", "internal/auth/token.go:maxTokenBytes"},
 	"CSV":                                {"connectors/format/append.go:MaxHeader", "connectors/format/format.go:maxDelimiter"},

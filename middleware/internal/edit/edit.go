@@ -30,7 +30,7 @@ func Types() []connectors.MiddlewareType {
 		typeOf[setMetadataConfig]("set_metadata"), typeOf[removeMetadataConfig]("remove_metadata"),
 		typeOf[setKeyConfig]("set_key"), typeOf[removeKeyConfig]("remove_key"), typeOf[splitConfig]("split"),
 		typeOf[changeColumnsConfig]("change_columns"), typeOf[setTombstoneConfig]("set_tombstone"), typeOf[onTombstoneConfig]("on_tombstone"),
-		typeOf[flattenConfig]("flatten"),
+		typeOf[flattenConfig]("flatten"), typeOf[scriptConfig]("script"),
 	}
 }
 
