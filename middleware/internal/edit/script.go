@@ -49,17 +49,13 @@ func (c *scriptConfig) Validate() (err error) {
 		return &route.ConfigError{Msg: "takes the text of a script", Hint: "write script: {file: " + c.Code + "}"}
 	}
 
-	if c.program, err = c.compile(int64(c.MaxBytes)); err != nil {
+	if c.program, err = script.Compile(c.Code, script.Limits{Steps: c.MaxSteps, Bytes: int64(c.MaxBytes)}, c.Params); err != nil {
 		return c.named(err)
 	}
 
-	c.runners = newRunners(c)
+	c.runners = newRunners(c.program)
 
 	return nil
-}
-
-func (c *scriptConfig) compile(maxBytes int64) (*script.Program, error) {
-	return script.Compile(c.Code, script.Limits{Steps: c.MaxSteps, Bytes: maxBytes}, c.Params)
 }
 
 // named puts the name of the script before an error of it.

@@ -31,8 +31,8 @@ func TestScriptChangesDropsAndSplits(t *testing.T) {
 		{scriptStep(`x = 1`, `return msg.payload["b"]`), `{"a":"s3cret"}`, "bad: script: line 3: "},
 		{`script: {name: x.star, code: "def process(msg): fail()"}`, `1`, "bad: script: x.star: line 1: "},
 		{`script: {params: {p: v}, code: "def process(msg): return dict(params)"}`, `1`, `{"p":"v"}`},
-		{scriptStep(`return {"n": len(msg.text * (8 << 20))}`), `1`, `{"n":8388608}`},
-		{`script: {max_bytes: 4MiB, code: "def process(msg): return {'n': len(msg.text * (8 << 20))}"}`, `1`, "bad: max_bytes"},
+		{scriptStep(`return {"n": len(msg.text * (8 << 20))}`), `x`, `{"n":8388608}`},
+		{`script: {max_bytes: 4MiB, code: "def process(msg): return {'n': len(msg.text * (8 << 20))}"}`, `x`, "bad: max_bytes"},
 		{`script: {max_steps: 50, code: "def process(msg): return [{} for i in range(100)]"}`, `1`, "bad: max_steps"},
 		{`script: "BIG = 'x' * (8 << 20)\ndef process(msg): return {'n': len(BIG)}"`, `1`, `{"n":8388608}`},
 	})
@@ -76,7 +76,7 @@ func TestScriptCannotHarmTheMetadataOfMQB(t *testing.T) {
 	const own = "mqb.id=order mq_bridge.message_id=m mqb.src.inbox_key=in"
 	for line, want := range map[string]string{
 		`pass`:                           "key=k " + own + " Idempotency-Key=i h=1 h=2",
-		`msg.meta.clear()`:               "key=k " + own,
+		`msg.meta = {}`:                  "key=k " + own,
 		`msg.key = "new"`:                "key=new " + own + " Idempotency-Key=i h=1 h=2",
 		`msg.meta["h"] = "3"`:            "key=k " + own + " Idempotency-Key=i h=3",
 		`msg.meta["mqb.id"] = ""`:        `script: meta["mqb.id"] can't be set`,
