@@ -124,6 +124,8 @@ type accumulator struct {
 	Squares  float64 `json:"s,omitempty"`
 	Total    float64 `json:"t,omitempty"`
 	Digits   string  `json:"d,omitempty"`
+	// HasLongTerm means that a value of a sum had more digits than a float, so the values aren't floats.
+	HasLongTerm bool `json:"long,omitempty"`
 }
 
 func (a *accumulator) exact() exactNumber { return exactNumber{float: a.Mean, digits: a.Digits} }
@@ -186,6 +188,7 @@ func (f *aggregateField) foldExact(a *accumulator, value gjson.Result, x, elapse
 	n, isRounded := exactNumberOf(value, x)
 	switch {
 	case f.function == "sum":
+		a.HasLongTerm = a.HasLongTerm || n.digits != ""
 		sum, isSumRounded := a.exact().plus(n)
 		n, isRounded = sum, isRounded || isSumRounded
 	case a.Weight == 0: // the first value
@@ -249,6 +252,17 @@ func (f *aggregateField) result(a *accumulator) any {
 	return a.exact().result()
 }
 
+// fieldResult is the result of a field, but keeps a sum of floats a float. Its exact digits would be noise, and
+// whatever expects a float, such as an Avro double, would refuse them.
+func (m *aggregate) fieldResult(entry *AggregateEntry, f *aggregateField, a *accumulator) any {
+	if f.function == "sum" && !m.config.ExactSums && !a.HasLongTerm && a.exact().hasNoise() {
+		m.stage.warnings.warnOfFloats(m.log, entry, f.name)
+		return a.Mean
+	}
+
+	return f.result(a)
+}
+
 // copyValues copies the aggregates of another state, without its positions.
 func (s *aggregateState) copyValues(from *aggregateState) {
 	if s.Fields == nil {
@@ -287,7 +301,7 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 				f.fade(&before, elapsed)
 			}
 
-			out[f.name] = f.result(&before)
+			out[f.name] = m.fieldResult(entry, &f, &before)
 		}
 
 		if !wasCounted && f.fold(&a, value, x, elapsed) {
@@ -301,7 +315,7 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 		s.Fields[f.name] = a
 
 		if entry.Emit != "previous" {
-			out[f.name] = f.result(&a)
+			out[f.name] = m.fieldResult(entry, &f, &a)
 		}
 
 		if x, ok := out[f.name].(float64); ok && entry.inRows {

@@ -16,6 +16,8 @@ const (
 	exactDigits = 38
 	// floatDigits is how many digits of any number survive in a float64.
 	floatDigits = 15
+	// decimalPlaces is the most places that amounts usually have. Values with more are mostly printed floats.
+	decimalPlaces = 8
 	// maxNumberBytes bounds the work for one value. Of a longer one, only the nearest float counts.
 	maxNumberBytes = 1000
 )
@@ -117,6 +119,11 @@ func (n exactNumber) compare(other exactNumber) int {
 	}
 
 	return n.decimal().Cmp(other.decimal())
+}
+
+// hasNoise reports whether a sum has more digits than a float, and more places than amounts have.
+func (n exactNumber) hasNoise() bool {
+	return n.digits != "" && n.decimal().Exponent() < -decimalPlaces
 }
 
 // result returns the number for encoding/json.

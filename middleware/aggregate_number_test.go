@@ -24,8 +24,13 @@ const exactFields = "fields: {hi: max(x), l: last(x), lo: min(x), s: sum(x)}"
 // foldExactly returns the result for each value, and the log. Each value is a batch, so its state passes the store.
 func foldExactly(t *testing.T, values ...string) (results []gjson.Result, logged string) {
 	t.Helper()
+	return foldWith(t, "exact_sums: true, ", values)
+}
+
+func foldWith(t *testing.T, settings string, values []string) (results []gjson.Result, logged string) {
+	t.Helper()
 	var log bytes.Buffer
-	stage := stageOf(t, `aggregate: {store: "memory://`+rand.Text()+`", key: all, into: s, on_error: fail, `+exactFields+`}`, "stop")
+	stage := stageOf(t, `aggregate: {store: "memory://`+rand.Text()+`", key: all, into: s, on_error: fail, `+settings+exactFields+`}`, "stop")
 	m, err := stage.Open(t.Context(), connectors.Claim{Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
@@ -77,6 +82,26 @@ func TestSumsAndExtremesAreExactTo38Digits(t *testing.T) {
 		got := strings.Join(lists.Map(results[len(results)-1].Get("@values").Array(), func(r gjson.Result) string { return r.Raw }), " ")
 		if got != c.want || strings.Count(logged, "is rounded") != c.warnings {
 			t.Errorf("%.80s:\ngot  %s\nwant %s\n%s", c.values, got, c.want, logged)
+		}
+	}
+}
+
+func TestASumOfFloatsStaysAFloatUnlessAValueIsLonger(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		values, want string
+		warnings     int
+	}{
+		{`0.30000000000000004 19.99 100 5`, `125.29`, 1},
+		{`0.333333333333333 1000`, `1000.3333333333334`, 1},
+		{`0.30000000000000004 1000 0.100000000000000000001 1`, `1001.400000000000000040001`, 1},
+		{`0.1 0.2`, `0.3`, 0},
+		{`1234567890123456 0.00000001`, `1234567890123456.00000001`, 0},
+		{`9007199254740992 1`, `9007199254740993`, 0},
+	} {
+		results, logged := foldWith(t, "", strings.Fields(c.values))
+		if got := results[len(results)-1].Get("s").Raw; got != c.want || strings.Count(logged, "exact_sums") != c.warnings {
+			t.Errorf("%s: got %s, want %s\n%s", c.values, got, c.want, logged)
 		}
 	}
 }

@@ -12,12 +12,18 @@ import (
 
 // aggregateWarnings gives each warning of an aggregate once on a node.
 type aggregateWarnings struct {
-	rounding, secondPartition sync.Once
+	rounding, floats, secondPartition sync.Once
 }
 
 func (w *aggregateWarnings) warnOfRounding(log *slog.Logger, entry *AggregateEntry, field string) {
 	w.rounding.Do(func() {
 		log.Warn(fmt.Sprintf("aggregate: %s.%s is rounded: it keeps %d digits (to choose how, round the values in an earlier step)", entry.Into, field, exactDigits), logging.Surprise)
+	})
+}
+
+func (w *aggregateWarnings) warnOfFloats(log *slog.Logger, entry *AggregateEntry, field string) {
+	w.floats.Do(func() {
+		log.Warn(fmt.Sprintf("aggregate: %s.%s is shown as a float, since its values look like floats (for all its digits, set exact_sums: true)", entry.Into, field))
 	})
 }
 
