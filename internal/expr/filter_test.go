@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/internal/expr"
+	"github.com/mqbridge/mqb/message"
 )
 
 // matches compiles each expression and compares what it says of the first message.

@@ -3,8 +3,8 @@ package expr_test
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/internal/expr"
+	"github.com/mqbridge/mqb/message"
 )
 
 func TestTheIDInATemplateSurvivesARedelivery(t *testing.T) {

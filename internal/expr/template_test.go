@@ -7,8 +7,8 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/internal/expr"
+	"github.com/mqbridge/mqb/message"
 )
 
 func one(payload string, meta ...string) *message.Batch {
