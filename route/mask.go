@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/internal/sqllex"
 )
 
@@ -73,7 +74,7 @@ func MaskValue(key, value string) string {
 		return Mask
 	}
 
-	return MaskURL(value)
+	return MaskURL(expr.HideKeys(value))
 }
 
 // replaceGroups is ReplaceAllStringFunc with the groups of each match.
@@ -130,8 +131,12 @@ var encrypts = regexp.MustCompile(`(?i)crypt|hmac|digest`)
 
 // maskLiterals replaces all literals in an expression or SQL that mentions a secret,
 // such as meta.token == "…". It does not try to find the literal that belongs to the
-// secret.
+// secret. Any key may hold an expression, so it hides the keys of hmac in all texts but SQL.
 func maskLiterals(s, quotes string) string {
+	if quotes != "'" {
+		s = expr.HideKeys(s)
+	}
+
 	if quotes == "" || !strings.ContainsAny(s, quotes) || !secretName(s) && !encrypts.MatchString(s) {
 		return s
 	}

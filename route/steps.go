@@ -3,6 +3,8 @@ package route
 import (
 	"slices"
 	"strings"
+
+	"github.com/mqbridge/mqb/internal/expr"
 )
 
 // stepLister describes the way of a record through a route.
@@ -71,7 +73,7 @@ func (l stepLister) listOutput(e *Endpoint, name string, rules []string) (steps,
 		inner, more := l.listOutput(branch.Endpoint, leg, nil)
 		line := strings.Join(inner, " → ")
 		if branch.Condition != "" {
-			line = branch.Condition + " → " + line
+			line = expr.HideKeys(branch.Condition) + " → " + line
 		}
 
 		if more == nil {

@@ -12,6 +12,8 @@ import (
 	"hash"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/expr-lang/expr/ast"
 )
 
 var digestDefinitions = []definition{
@@ -36,6 +38,32 @@ var digestDefinitions = []definition{
 }
 
 var hmacAlgorithms = map[string]func() hash.Hash{"md5": md5.New, "sha1": sha1.New, "sha256": sha256.New, "sha512": sha512.New}
+
+var (
+	errAlgorithm = errors.New(`needs "md5", "sha1", "sha256" or "sha512" as its first argument`)
+	errEncoding  = errors.New(`needs "hex" or "base64" as the encoding`)
+)
+
+// checkDigestNames refuses a literal algorithm or encoding that would fail for each record.
+func checkDigestNames(function string, arguments []ast.Node) error {
+	if function == "hmac" {
+		if algorithm, ok := arguments[0].(*ast.StringNode); ok && hmacAlgorithms[algorithm.Value] == nil {
+			return errAlgorithm
+		}
+
+		arguments = arguments[2:]
+	} else if hmacAlgorithms[function] == nil {
+		return nil
+	}
+
+	if len(arguments) > 1 {
+		if encoding, ok := arguments[1].(*ast.StringNode); ok && encoding.Value != "hex" && encoding.Value != "base64" {
+			return errEncoding
+		}
+	}
+
+	return nil
+}
 
 // bytesArgument accepts only a text. A number has several spellings, and a hash of null would make all missing values equal.
 func bytesArgument(v any) ([]byte, error) {
@@ -101,7 +129,7 @@ func signText(a []any) (any, error) {
 	algorithm, _ := a[0].(string)
 	newHash := hmacAlgorithms[algorithm]
 	if newHash == nil {
-		return nil, errors.New(`needs "md5", "sha1", "sha256" or "sha512" as its first argument`)
+		return nil, errAlgorithm
 	}
 
 	key, ok := a[1].(string)
@@ -137,5 +165,5 @@ func digestText(digest hash.Hash, a []any) (any, error) {
 		return base64.StdEncoding.EncodeToString(digest.Sum(nil)), nil
 	}
 
-	return nil, errors.New(`needs "hex" or "base64" as the encoding`)
+	return nil, errEncoding
 }

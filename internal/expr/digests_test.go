@@ -47,7 +47,7 @@ func TestDigestsAndEncodingsRefuseWhatTheyWouldChange(t *testing.T) {
 		`hexDecode(12)`:                     "needs a text, not a number",
 		`base64Encode([text])`:              "needs a text, not a list",
 		`sha256(missing)`:                   "needs a text, not null",
-		`sha256(text, "base32")`:            "as the encoding",
+		`sha256(text, text)`:                "as the encoding",
 		`sha256(text, [1])`:                 "as the encoding",
 		`hmac(text, "sha256", "a")`:         "as its first argument",
 		`hmac("sha256", missing, "a")`:      "as the key",
@@ -58,6 +58,21 @@ func TestDigestsAndEncodingsRefuseWhatTheyWouldChange(t *testing.T) {
 		got, err := evaluateText(t, expression, `{"text": "s3cret!"}`)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
 			t.Errorf("%s: got %s, %v, want an error with %q", expression, got, err, want)
+		}
+	}
+}
+
+func TestMisspelledAlgorithmOrEncodingDoesNotCompile(t *testing.T) {
+	t.Parallel()
+	for expression, want := range map[string]string{
+		`hmac("sha-256", "s3cret", a)`:          "as its first argument",
+		`hmac("s3cret", "sha256", a)`:           "as its first argument",
+		`hmac("sha256", "s3cret", a, "Base64")`: "as the encoding",
+		`md5(a, "base32")`:                      "as the encoding",
+		`sha512(a, "")`:                         "as the encoding",
+	} {
+		if _, err := CompileExpression(expression); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%s: got %v, want an error with %q", expression, err, want)
 		}
 	}
 }

@@ -165,7 +165,7 @@ func (c *expressionCompiler) usesPayload() bool {
 }
 
 func (c *expressionCompiler) sourceText(n ast.Node) string {
-	return c.source[n.Location().From:n.Location().To]
+	return excerpt(c.source, n.Location().From, n.Location().To)
 }
 
 // wrongKinds returns the errors for values of the wrong type. They are created at

@@ -64,7 +64,7 @@ type programCompiler struct {
 }
 
 func compileProgram(source string, root ast.Node, numeric numericFields, warning *mixWarning) (*program, error) {
-	text := cmp.Or(source[root.Location().From:root.Location().To], source)
+	text := cmp.Or(excerpt(source, root.Location().From, root.Location().To), HideKeys(source))
 	c := &programCompiler{source: source, numeric: numeric, variables: map[string]string{}}
 	tree := &parser.Tree{Node: c.rewrite(root), Source: file.NewSource(source)}
 	if c.err != nil {
@@ -265,7 +265,7 @@ func describeError(source string, err error) error {
 	}
 
 	if from, to := at.From, at.To; from < to && to <= len(source) {
-		return fmt.Errorf("%s: %w", source[from:to], cause)
+		return fmt.Errorf("%s: %w", excerpt(source, from, to), cause)
 	}
 
 	return cause

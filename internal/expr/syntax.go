@@ -209,7 +209,7 @@ func (p *expressionParser) unexpected(advice string) {
 		p.fail(p.token.from, "unexpected =: use == to compare")
 	}
 
-	p.fail(p.token.from, "unexpected %s: %s", p.source[p.token.from:p.at], advice)
+	p.fail(p.token.from, "unexpected %s: %s", excerpt(p.source, p.token.from, p.at), advice)
 }
 
 // withLocation sets the location of a node, which ends at the last token.
@@ -632,6 +632,10 @@ func (p *expressionParser) checkCall(name string, from int, arguments ...ast.Nod
 		}
 
 		p.fail(from, "%s takes %s, not %d", name, wanted, len(arguments))
+	}
+
+	if err := checkDigestNames(name, arguments); err != nil {
+		p.fail(from, "%s %v", name, err)
 	}
 
 	if name == "matches" || name == "extract" {
