@@ -24,6 +24,7 @@ var otherInterfaces = []string{
 	"route.faithfulChooser",                               // only the built-in files and buckets are backups
 	"middleware.httpService", "middleware.readingService", // only http and redis_keys have rules in a lookup
 	"route.outputKeyHolder",                                                            // only http has a key that needs the dlq of an output
+	"codestep.Config",                                                                  // only script runs code
 	"growth.Metered",                                                                   // only the built-in steps can stop inside a batch
 	"catalog.divider",                                                                  // only files and buckets are divided by their settings
 	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
