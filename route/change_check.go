@@ -115,6 +115,12 @@ func (l changeLeg) getsChanges(source SourceCapabilities) bool {
 	return l.target != nil && (source.Versioned && !source.EndsItself || l.isDecoded || l.target.Operation != "")
 }
 
+// hasVersion reports whether the output compares a field of each record with that of its row.
+func (l changeLeg) hasVersion() bool {
+	output, ok := l.Endpoint.Config.(KeyedOutput)
+	return ok && output.RecordKey() != nil && output.RecordKey().Version != ""
+}
+
 // findProblems returns the problems that need no look at a server, each with its fix.
 func (l changeLeg) findProblems(source SourceCapabilities, legs []changeLeg) (problems []string) {
 	for at, step := range l.steps {
@@ -186,6 +192,10 @@ func (d *decoder) warnOfChanges(spec *Spec, source SourceCapabilities, output *e
 		}
 
 		d.refuseCodeBeforeChanges(leg, output)
+		if leg.hasVersion() {
+			d.warnAt(output, fmt.Sprintf("route %s: %s can't apply a delete or a truncate: these have no version to compare (remove version, unless rows are never deleted)", d.route, leg.label()))
+		}
+
 		for _, problem := range leg.findProblems(source, legs) {
 			d.warnAt(output, fmt.Sprintf("route %s: %s may differ from a fresh copy: %s", d.route, leg.label(), problem))
 		}
