@@ -24,7 +24,7 @@ func TestGrowthEndsAtALimitBeforeItIsAllocated(t *testing.T) {
 		text + `s.replace("a", s)`, text + `replace(s, "a", s)`, text + `s.join([""] * 5000)`, text + `join([""] * 5000, s)`, text + `"".join([s] * 5000)`,
 		text + `("%s" * 5000) % ((s,) * 5000)`, text + `("{0}" * 5000).format(s)`, text + `concat(*[s] * 99)`, text + `[s.split(",") for i in range(5000)]`,
 		text + `[s.upper() for i in range(5000)]`, text + `[s[::-1] for i in range(5000)]`, text + `[base64Encode(s) for i in range(5000)]`,
-		text + `str([s] * 5000)`, text + `str([s.codepoints()] * 5000)`, text + `return {"a": [s] * 5000}`, text + "msg.text = s\nreturn [msg] * 5000", text + "msg.key = s\nreturn [msg] * 5000",
+		text + `str([s] * 5000)`, text + `str([s.codepoints()] * 5000)`, text + `return {"a": [s] * 5000}`, text + "msg.text = s\nreturn [msg.copy() for i in range(5000)]", text + "msg.key = s\nreturn [msg.copy() for i in range(5000)]",
 		text + "msg.payload = [s]\n[msg.text for i in range(5000)]", text + `[msg.copy(payload=[s]) for i in range(5000)]`,
 		"l = [0] * 5000\n[l[:] for i in range(5000)]", "flatten([[0] * 5000] * 5000)", "flatMap([[0] * 5000] * 5000, lambda l: l)", `json("[" + "{}," * 200000 + "0]")`,
 		shared + "str(t)", shared + "t == t", shared + "fail(t)", shared + "crc32(t)", shared + "return {'t': t}",

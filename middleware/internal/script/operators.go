@@ -149,6 +149,8 @@ func (m *meter) equal(x, y starlark.Value, depth int) (bool, error) {
 	case isNumber(x) && isNumber(y):
 		order, err := m.compare(x, y, depth)
 		return order == 0, err
+	case x.Type() == "date" && y.Type() == "string", x.Type() == "string" && y.Type() == "date": // expressions compare them
+		return false, errors.New("can't compare a date with a text (convert it with d())")
 	case x.Type() != y.Type():
 		return false, nil
 	}

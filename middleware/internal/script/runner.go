@@ -59,12 +59,20 @@ func (r *Runner) reset() {
 // errNoResult keeps a forgotten return from dropping records.
 var errNoResult = errors.New("process returned nothing (end it with return msg, or return [] to drop the message)")
 
+// errSameResult keeps a loop that changes and appends one value from writing its last state several times.
+var errSameResult = errors.New("is the same object as an earlier one (append msg.copy() or a new dict each time)")
+
 func (r *Runner) collect(given *message, returned starlark.Value) error {
 	switch returned := returned.(type) {
 	case *starlark.List, starlark.Tuple:
-		for item := range starlark.Elements(returned.(starlark.Iterable)) {
-			if err := r.add(given, item); err != nil {
-				return fmt.Errorf("result %d: %w", len(r.results)+1, err)
+		list, seen := returned.(starlark.Indexable), map[starlark.Value]bool{}
+		for i := range list.Len() {
+			if err := r.add(given, list.Index(i)); err != nil {
+				return fmt.Errorf("result %d: %w", i+1, err)
+			}
+
+			if seen[list.Index(i)] = true; len(seen) <= i {
+				return fmt.Errorf("result %d %w", i+1, errSameResult)
 			}
 		}
 

@@ -132,6 +132,8 @@ func TestErrorsNameTheLineAndAWayOut(t *testing.T) {
 		{"x = 1\nreturn {'a': 'é'[:1]}", `line 4: field "a": a text is not valid UTF-8`},
 		{`return {1: 2}`, "line 3: the name of a field needs a text"},
 		{`return [msg, 1]`, "line 3: result 2: a result needs a message or a dict"},
+		{"out = []\nfor i in [1, 2]:\n  r['i'] = i\n  out.append(r)\nreturn out", "line 7: result 2 is the same object"},
+		{`return {"a": d(0) == "1970-01-01"}`, "can't compare a date with a text"},
 		{`return {"a": d("soon")}`, "needs a date such as"},
 		{`return {"a": d()}`, "a script has no clock"},
 		{`return {"a": year("now")}`, "a script has no clock"},
