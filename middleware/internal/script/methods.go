@@ -221,6 +221,10 @@ func removeFromList(m *meter, list *starlark.List, item starlark.Value) (starlar
 
 func sortList(m *meter, args starlark.Tuple, kwargs []starlark.Tuple) (starlark.Value, error) {
 	result, err := sorted(m, args, kwargs)
+	if err == nil && starlark.Len(result) != starlark.Len(args[0]) {
+		err = errors.New("the list has changed meanwhile")
+	}
+
 	for i := 0; err == nil && i < starlark.Len(result); i++ {
 		err = args[0].(*starlark.List).SetIndex(i, result.(*starlark.List).Index(i))
 	}

@@ -176,7 +176,7 @@ func (r *rewriter) expression(e syntax.Expr) syntax.Expr {
 	r.nesting++
 	defer func() { r.nesting-- }()
 
-	if r.nesting > maxNesting {
+	if r.nesting > maxNesting && e != nil {
 		r.refuse(syntax.Start(e), "an expression has more than %d levels (split it)", maxNesting)
 	}
 
