@@ -2,22 +2,32 @@ package edit
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/script"
 )
 
-// scriptRows describes the results of a script. A column keeps its type if its value is the same. There is no
-// key, since any record may become several, and no old value, since it may show what the script hides.
+// scriptRows describes the results of a script. A column keeps its type if its value is the same, and so does its copy.
+// There is no key, since any record may become several, and no old value, since it may show what the script hides.
 type scriptRows struct {
-	keyless  map[*message.Table]*message.Table
-	scratch  *message.Batch
-	original []byte
+	tables            map[resultTable]*message.Table
+	scratch           *message.Batch
+	original, renamed []byte
+}
+
+type resultTable struct {
+	unchanged *message.Table
+	renamed   string
 }
 
 // describe describes the last message of out, which the script has made of message i.
-func (r *scriptRows) describe(out, b *message.Batch, i int) {
+func (r *scriptRows) describe(out, b *message.Batch, i int, copies []script.Copy) {
 	row, last := b.Row(i), out.Len()-1
 	if row.Table == nil {
 		out.Describe(nil, row.Op)
@@ -27,7 +37,8 @@ func (r *scriptRows) describe(out, b *message.Batch, i int) {
 	r.scratch.Clear()
 	r.scratch.Append(nil, 0, 0)
 	r.scratch.SetRow(0, row)
-	table := r.withoutKey(row.Table)
+	r.scratch.DescribeEdit(0, b.Payload(i), out.Payload(last))
+	table := r.tableOf(row.Table, r.scratch.Row(0).Table, copies)
 	r.scratch.Redescribe(table)
 
 	if row.Op == message.OpUpdate {
@@ -35,35 +46,81 @@ func (r *scriptRows) describe(out, b *message.Batch, i int) {
 	}
 
 	if row.HasNotes() {
-		r.copyNotes(row, b.Payload(i), out.Payload(last))
+		r.copyNotes(row, table, b.Payload(i), out.Payload(last))
 	}
 
 	out.SetRow(last, r.scratch.Row(0))
-	out.DescribeEdit(last, b.Payload(i), out.Payload(last))
 }
 
-func (r *scriptRows) withoutKey(table *message.Table) *message.Table {
-	if r.keyless[table] == nil {
-		if r.keyless == nil || len(r.keyless) == maxPlans {
-			r.keyless = map[*message.Table]*message.Table{}
+// tableOf returns the unchanged columns of the input, and those that have got another name.
+func (r *scriptRows) tableOf(input, unchanged *message.Table, copies []script.Copy) *message.Table {
+	isRenamed := func(c script.Copy) bool {
+		return c.Name != c.From && input.Index(c.From) >= 0 && unchanged.Index(c.Name) < 0
+	}
+	r.renamed = r.renamed[:0]
+	for _, c := range copies {
+		if isRenamed(c) {
+			r.renamed = strconv.AppendQuote(strconv.AppendQuote(r.renamed, c.Name), c.From)
 		}
-
-		r.keyless[table] = table.WithColumns(slices.Clone(table.Columns), nil)
 	}
 
-	return r.keyless[table]
+	if known := r.tables[resultTable{unchanged, view(r.renamed)}]; known != nil {
+		return known
+	}
+
+	columns := slices.Clone(unchanged.Columns)
+	for _, c := range copies {
+		if isRenamed(c) {
+			columns = append(columns, input.Columns[input.Index(c.From)])
+			columns[len(columns)-1].Name = strings.Clone(c.Name)
+		}
+	}
+
+	if r.tables == nil || len(r.tables) == maxPlans {
+		r.tables = map[resultTable]*message.Table{}
+	}
+
+	table := input.WithColumns(columns, nil)
+	r.tables[resultTable{unchanged, string(r.renamed)}] = table
+
+	return table
+}
+
+func hasDecimalComma(table *message.Table) bool {
+	return table != nil && table.Rest != nil && table.Rest.Notation != nil && table.Rest.Notation.DecimalComma
+}
+
+// checkPoints refuses a text such as 1.125 that a script has made for a file with decimal commas. An output would read it as 1125.
+func checkPoints(b *message.Batch, i int, result script.Message) error {
+	if !hasDecimalComma(b.Row(i).Table) || bytes.Equal(result.Payload, b.Payload(i)) {
+		return nil
+	}
+
+	for members, _ := jsontext.NewMembers(result.Payload); members.Next(); {
+		if members.Value[0] != '"' || !convert.MayGroupThousands(members.Value[1:len(members.Value)-1], '.') {
+			continue
+		}
+
+		name := string(jsontext.AppendUnescaped(nil, members.Name))
+		if !slices.ContainsFunc(result.Copies, func(c script.Copy) bool { return c.Name == name }) {
+			return fmt.Errorf("field %q: the point in the text %s would separate thousands, as csv.decimal_comma says (return a number, with number())", name, members.Value)
+		}
+	}
+
+	return nil
 }
 
 // copyNotes keeps what is known about the fields that are the same in both payloads.
-func (r *scriptRows) copyNotes(row message.Row, before, after []byte) {
+func (r *scriptRows) copyNotes(row message.Row, table *message.Table, before, after []byte) {
 	isObject := jsontext.Valid(after) && bytes.HasPrefix(bytes.TrimSpace(after), []byte("{"))
 	isSame := func(name string) bool { return isObject && bytes.Equal(memberOf(before, name), memberOf(after, name)) }
 
-	for at := range row.Table.Columns {
-		switch name := row.Table.Columns[at].Name; {
-		case row.IsUnchanged(at) && isSame(name):
+	for at, column := range table.Columns {
+		switch from := row.Table.Index(column.Name); {
+		case from < 0:
+		case row.IsUnchanged(from) && isSame(column.Name):
 			r.scratch.NoteUnchanged(at)
-		case row.IsJSONNull(at) && isSame(name):
+		case row.IsJSONNull(from) && isSame(column.Name):
 			r.scratch.NoteJSONNull(at)
 		}
 	}

@@ -2,6 +2,7 @@ package edit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,8 +74,12 @@ func (s *scripter) load(b *message.Batch, i int) script.Message {
 	}
 
 	millis, hasTime := b.Time(i)
+	table := b.Row(i).Table
 
-	return script.Message{Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime}
+	return script.Message{
+		Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime,
+		HasTypes: table != nil && len(table.Columns) > 0 || hasDecimalComma(table), HasDecimalComma: hasDecimalComma(table),
+	}
 }
 
 func (s *scripter) addResults(b *message.Batch, i int, results []script.Message) error {
@@ -95,9 +100,9 @@ func (s *scripter) addResults(b *message.Batch, i int, results []script.Message)
 		s.out.Add(start, len(s.out.Arena)-start, source.Ordinal, source.Next)
 		s.out.SetKey(result.Key)
 		s.out.CopyTime(b, i)
-		s.rows.describe(s.out, b, i)
+		s.rows.describe(s.out, b, i, result.Copies)
 
-		if err := s.addMetadata(b, i, result.Meta, index, len(results) > 1); err != nil {
+		if err := cmp.Or(checkPoints(b, i, result), s.addMetadata(b, i, result.Meta, index, len(results) > 1)); err != nil {
 			return err
 		}
 

@@ -186,6 +186,10 @@ func toNumber(m *meter, v starlark.Value) (starlark.Value, error) {
 	case starlark.Bool:
 		return starlark.MakeInt(strings.Count(v.String(), "True")), nil
 	case starlark.String:
+		if m.hasDecimalComma && strings.ContainsAny(string(v), ".,") && m.origins.of(v) != "" {
+			return nil, fmt.Errorf(`%q is from a file with decimal commas (convert it with .replace(".", "").replace(",", ".") first)`, shorten(string(v), 40))
+		}
+
 		if !isNumeric(string(v)) {
 			return nil, fmt.Errorf("%q is not a number (test it with isNumeric() first)", shorten(string(v), 40))
 		}

@@ -20,6 +20,7 @@ type dict struct {
 
 	source    string // the JSON that it was read from, if any
 	isChanged bool
+	payloadOf *message // as it was when the payload was decoded; nil unless its fields have types
 }
 
 // keyText is the same for equal keys.
@@ -190,7 +191,9 @@ func (d *dict) valueAt(at int) (starlark.Value, error) {
 			return nil, err
 		}
 
-		e.value = value
+		if e.value = value; d.payloadOf != nil {
+			d.payloadOf.noteOrigin(e.id.text, value)
+		}
 	}
 
 	return e.value, nil
@@ -284,7 +287,15 @@ func (d *dict) update(from starlark.Value) error {
 	}
 
 	if other, ok := from.(*dict); ok {
-		return cmp.Or(d.meter.work(other.Len()), other.each(d.SetKey))
+		return cmp.Or(d.meter.work(other.Len()), other.each(func(key, value starlark.Value) error {
+			err := d.SetKey(key, value)
+			if id, _ := keyTextOf(key); err == nil && other.source != "" && d.source == "" { // a copy keeps its spelling
+				from, to := &other.entries[other.place(id)], &d.entries[d.place(id)]
+				to.sourceName, to.sourceValue = from.sourceName, from.sourceValue
+			}
+
+			return err
+		}))
 	}
 
 	pairs, err := d.meter.items(from)

@@ -3,6 +3,9 @@ package script
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 
 	"go.starlark.net/starlark"
@@ -33,6 +36,46 @@ func withAdvice(err error) error {
 	}
 
 	return err
+}
+
+// shownBytes is the length from which the start of a parameter is hidden in errors, since it may be a secret.
+const shownBytes = 8
+
+// hiddenError has another text than its cause.
+type hiddenError struct {
+	text  string
+	cause error
+}
+
+func (e *hiddenError) Error() string        { return e.text }
+func (e *hiddenError) Is(target error) bool { return errors.Is(e.cause, target) }
+
+// hideParams replaces the values of parameters in an error by their names, also if they are shortened.
+func hideParams(err error, params map[string]string) error {
+	text := err.Error()
+	for _, name := range slices.Sorted(maps.Keys(params)) {
+		quoted := strconv.Quote(params[name])
+		for _, value := range []string{params[name], quoted[1 : len(quoted)-1]} {
+			if len(value) < shownBytes {
+				continue
+			}
+
+			parts := strings.Split(text, value[:shownBytes])
+			for i := 1; i < len(parts); i++ {
+				for rest := value[shownBytes:]; rest != "" && parts[i] != "" && rest[0] == parts[i][0]; {
+					rest, parts[i] = rest[1:], parts[i][1:]
+				}
+			}
+
+			text = strings.Join(parts, "<params."+name+">")
+		}
+	}
+
+	if text == err.Error() {
+		return err
+	}
+
+	return &hiddenError{text, err}
 }
 
 func wrongType(wanted string, got starlark.Value) error {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/shopspring/decimal"
 	"go.starlark.net/starlark"
@@ -12,13 +13,21 @@ import (
 	"github.com/mqbridge/mqb/internal/expr"
 )
 
-// date is the result of d(). In a payload it becomes a text, as in an expression.
+// date is the result of d(). In a payload it becomes a text.
 type date struct{ value expr.Date }
 
 func (d date) Type() string          { return "date" }
-func (d date) String() string        { return d.value.String() }
 func (d date) Hash() (uint32, error) { return 0, errors.ErrUnsupported }
 func (d date) Freeze()               {}
+
+// String keeps the fraction of a second, except that of endOf, which a database would round up to the next unit.
+func (d date) String() string {
+	if d.value.Nanosecond() == int(time.Second-1) {
+		return d.value.String()
+	}
+
+	return d.value.Format(time.RFC3339Nano)
+}
 
 func (d date) Truth() starlark.Bool {
 	isAbsent, err := expr.CheckDate(d.value)

@@ -20,7 +20,16 @@ type Message struct {
 	// Time is in milliseconds since 1970.
 	Time    int64
 	HasTime bool
+
+	// HasTypes means that the fields of an input have types, which only their copies may keep.
+	// HasDecimalComma means that its texts spell numbers like 1.234,5.
+	HasTypes, HasDecimalComma bool
+	// Copies lists the fields of a result that are fields of such an input.
+	Copies []Copy
 }
+
+// Copy is a field Name with the value of the input's field From.
+type Copy struct{ Name, From string }
 
 // messageFields are the names that may follow a dot without a call.
 var messageFields = []string{"key", "meta", "payload", "text", "time"}
@@ -32,6 +41,7 @@ type message struct {
 	// If these aren't nil, they replace the fields of base.
 	payload starlark.Value
 	meta    *dict
+	isInput bool // the payload of base is that of the input
 }
 
 func (*message) Type() string          { return "message" }
@@ -49,6 +59,10 @@ func (m *message) Attr(name string) (_ starlark.Value, err error) {
 			if m.payload, err = m.meter.parse(view(m.base.Payload)); err != nil {
 				m.payload = nil
 				return nil, fmt.Errorf("the payload %w", adviseText(err))
+			}
+
+			if fields, ok := m.payload.(*dict); ok && m.base.HasTypes {
+				fields.payloadOf = &message{meter: m.meter, base: m.base, isInput: m.isInput}
 			}
 		}
 
@@ -97,7 +111,7 @@ func (m *message) SetField(name string, value starlark.Value) error {
 			return fmt.Errorf("msg.text %w (set msg.payload instead)", wrongType("a text", value))
 		}
 
-		m.payload, m.base.Payload = nil, bytesOf(string(text))
+		m.payload, m.base.Payload, m.base.Copies, m.isInput = nil, bytesOf(string(text)), nil, false
 	case "key":
 		if m.base.Key = nil; value != starlark.None {
 			text, err := scalarText(value)
@@ -162,7 +176,11 @@ func (m *message) result(e *encoder) (Message, error) {
 		return result, err
 	}
 
-	if result.Payload = bytesOf(text); m.meta != nil {
+	if m.payload != nil {
+		result.Copies, err = m.meter.copies(m.payload)
+	}
+
+	if result.Payload = bytesOf(text); m.meta != nil && err == nil {
 		result.Meta, err = m.metaFields()
 	}
 
@@ -238,5 +256,5 @@ func copyMessage(m *meter, args starlark.Tuple, kwargs []starlark.Tuple) (starla
 		return nil, err
 	}
 
-	return &message{meter: m, base: base}, m.allocate(1, fieldBytes)
+	return &message{meter: m, base: base, isInput: changed.isInput && changed.payload == nil}, m.allocate(1, fieldBytes)
 }

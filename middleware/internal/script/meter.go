@@ -41,6 +41,10 @@ type meter struct {
 	stopped   error // why the thread was canceled
 	// returnLine is that of the last return of process.
 	returnLine int32
+
+	// These follow the Message that the script has got.
+	origins         origins
+	hasDecimalComma bool
 }
 
 func newMeter(limits Limits) *meter {

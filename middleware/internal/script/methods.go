@@ -19,7 +19,8 @@ func init() {
 		texts[name] = textMethod(name)
 	}
 
-	texts["format"] = formatText
+	library := libraryFunctions() // it knows that the capitals of ß are SS
+	texts["format"], texts["lower"], texts["upper"] = formatText, library["lower"], library["upper"]
 
 	for kind, table := range map[string]map[string]function{
 		"string":  texts,
@@ -92,7 +93,7 @@ func (m *meter) callLibrary(name string, args starlark.Tuple, kwargs []starlark.
 
 func textMethod(name string) function {
 	// The others return a number, a truth or a part of their text, which shares its bytes.
-	allocates := slices.Contains([]string{"capitalize", "join", "lower", "partition", "replace", "rpartition", "rsplit", "split", "splitlines", "title", "upper"}, name)
+	allocates := slices.Contains([]string{"capitalize", "join", "partition", "replace", "rpartition", "rsplit", "split", "splitlines", "title"}, name)
 	readsAll := name != "startswith" && name != "endswith"
 
 	return func(m *meter, args starlark.Tuple, kwargs []starlark.Tuple) (result starlark.Value, err error) {

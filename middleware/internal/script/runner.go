@@ -15,6 +15,7 @@ const maxSpareBytes = 64 << 10
 // Runner runs a program for one worker.
 type Runner struct {
 	process *starlark.Function
+	params  map[string]string
 	meter   *meter
 	encoder encoder
 	results []Message
@@ -26,7 +27,7 @@ func (p *Program) NewRunner() *Runner { return p.NewRunnerWithin(p.limits.Bytes)
 // NewRunnerWithin returns a runner that may have fewer bytes for each record. If that's too few, the error is ErrBytes.
 func (p *Program) NewRunnerWithin(bytes int64) *Runner {
 	m := newMeter(Limits{Steps: p.limits.Steps, Bytes: min(bytes, p.limits.Bytes)})
-	return &Runner{process: p.process, meter: m, encoder: encoder{meter: m}}
+	return &Runner{process: p.process, params: p.params, meter: m, encoder: encoder{meter: m}}
 }
 
 // Run returns what the script makes of a message. The results may refer to in, and are valid until the next call.
@@ -35,14 +36,18 @@ func (r *Runner) Run(ctx context.Context, in Message) ([]Message, error) {
 	r.reset()
 	r.meter.begin(ctx)
 
-	given := &message{meter: r.meter, base: in}
+	if r.meter.origins, r.meter.hasDecimalComma = nil, in.HasDecimalComma; in.HasTypes {
+		r.meter.origins = origins{}
+	}
+
+	given := &message{meter: r.meter, base: in, isInput: true}
 	returned, err := starlark.Call(&r.meter.thread, r.process, starlark.Tuple{given}, nil)
 	if err != nil {
-		return nil, r.meter.explain(err)
+		return nil, hideParams(r.meter.explain(err), r.params)
 	}
 
 	if err := r.collect(given, returned); err != nil {
-		return nil, lineError(cmp.Or(r.meter.returnLine, r.process.Position().Line), err)
+		return nil, hideParams(lineError(cmp.Or(r.meter.returnLine, r.process.Position().Line), err), r.params)
 	}
 
 	return r.results, nil

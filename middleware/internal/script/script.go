@@ -45,6 +45,7 @@ var dialect = &syntax.FileOptions{While: true, TopLevelControl: true, GlobalReas
 type Program struct {
 	process             *starlark.Function
 	limits              Limits
+	params              map[string]string
 	maySetKey, usesMeta bool
 }
 
@@ -77,7 +78,7 @@ func Compile(source string, limits Limits, params map[string]string) (*Program, 
 
 	values, err := compiled.Init(&meter.thread, rewriter.globals)
 	if err != nil {
-		return nil, meter.explain(err)
+		return nil, hideParams(meter.explain(err), params)
 	}
 
 	if err := freeze(meter, values); err != nil {
@@ -89,7 +90,7 @@ func Compile(source string, limits Limits, params map[string]string) (*Program, 
 		return nil, errors.New("the script needs a function with one parameter: write def process(msg):, and end it with return msg")
 	}
 
-	return &Program{process: process, limits: limits, maySetKey: rewriter.maySetKey, usesMeta: rewriter.usesMeta}, nil
+	return &Program{process: process, limits: limits, params: params, maySetKey: rewriter.maySetKey, usesMeta: rewriter.usesMeta}, nil
 }
 
 // MaySetKey reports whether a result may have another key than its message.

@@ -58,6 +58,7 @@ func TestExpressionsGiveTheirValues(t *testing.T) {
 		{`[bool(r["zero"]), bool(r["huge"]), r["huge"], type(1.5), type(r), str(r["price"]), str([1.50, {"a": None}])]`, `[false,true,1e999999,"decimal","dict","19.90","[1.50, {\"a\": None}]"]`},
 		{`["%s-%05d|%.2f|%-3s|%x%%" % ("a", -42, 2.345, "é", 255), "{} {n}".format(1.50, n="x"), "0" * 3, [0] * 2]`, `["a--0042|2.35|é  |ff%","1.50 x","000",[0,0]]`},
 		{`[d(r["at"]).add(1, "year"), d(r["at"]) > d("2024-01-01"), d(r["no"]), d("soon").isValid(), d("Europe/Berlin").isValid()]`, `["2025-02-28T10:11:12Z",true,null,false,false]`},
+		{`[d(1700000000900), d(0).endOf("day"), "ΟΔΟΣ".lower(), "ß".upper()]`, `["2023-11-14T22:13:20.9Z","1970-01-01T23:59:59Z","οδος","SS"]`},
 		{`[left(sha256("abc"), 8), extract("id-42", "id-([0-9]+)")[1], merge([{"a": 1}, {"b": 1.50}]), json('{"a": 1.0}'), toJSON({"a": [True]})]`,
 			`["ba7816bf","42",{"a":1,"b":1.50},{"a": 1.0},"{\"a\":[true]}"]`},
 		{`[filter([1, 2], lambda x: x > 1), flatMap([1, 2], lambda x: [x, 0]), count([1, 2], bool), all([1, 2], lambda x: x > 1), any([0, 1]), one([1], bool)]`, `[[2],[1,0,2,0],2,false,true,true]`},
@@ -80,6 +81,7 @@ func TestFieldsKeepTheirSpellingAndOrder(t *testing.T) {
 		{`r["l"].pop()`, `{"z":1.50,"\u0061":"\u00e9\/","l":[-0,"\u0041"],"o":{ "b":1,"a":2 }}`},
 		{`r["l"][2]["x"] += 1; r["o"]["b"] *= 2.5`, `{"z":1.50,"\u0061":"\u00e9\/","l":[-0,"\u0041",{"x":1001}],"o":{"b":2.5,"a":2}}`},
 		{"for k in r:\n  if k != 'o': r.pop(k)", `{"o":{ "b":1,"a":2 }}`},
+		{`msg.payload = r | {"z": 2}`, `{"z":2,"\u0061":"\u00e9\/","l":[ -0, "\u0041", {"x": 1E3} ],"o":{ "b":1,"a":2 }}`},
 		{`msg.payload = r["o"]`, `{ "b":1,"a":2 }`},
 		{`msg.text = msg.text.strip()[:4]`, `{"z"`},
 	} {
@@ -109,7 +111,7 @@ func TestAScriptSplitsAndDropsWithKeysAndMetadata(t *testing.T) {
 		"msg.key = None\nreturn out + [{'at': msg.time}]"), defaults, in)
 
 	part := func(payload string, key []byte, n string) Message {
-		return Message{[]byte(payload), key, []Field{meta[0], meta[1], {"n", n}}, 7, true}
+		return Message{Payload: []byte(payload), Key: key, Meta: []Field{meta[0], meta[1], {"n", n}}, Time: 7, HasTime: true}
 	}
 
 	if want := []Message{part(`{"i":1}`, []byte("k1"), "1"), part(`{"i":2}`, []byte("k2"), "2"), part(`{"at":7}`, nil, "2")}; !reflect.DeepEqual(results, want) {
@@ -143,6 +145,21 @@ func TestErrorsNameTheLineAndAWayOut(t *testing.T) {
 	} {
 		if got := payloads(body(c[0]), `{"n":"10"}`); !strings.HasPrefix(got, "error: line ") || !strings.Contains(got, c[1]) {
 			t.Errorf("%s\n got %s\nwant %s", c[0], got, c[1])
+		}
+	}
+}
+
+func TestErrorsHideParameters(t *testing.T) {
+	t.Parallel()
+	params := map[string]string{"key": `s3"cret` + strings.Repeat("-tail", 30)}
+	for _, source := range []string{`int(params["key"])`, body(`number(params["key"])`), body(`r[params["key"]]`), body(`fail(params)`), body(`return {params["key"]: len}`)} {
+		program, err := Compile(source, defaults, params)
+		if err == nil {
+			_, err = program.NewRunner().Run(t.Context(), Message{Payload: []byte("{}")})
+		}
+
+		if text := fmt.Sprint(err); strings.Contains(text, "cret") || strings.Contains(text, "tail") || !strings.Contains(text, "<params.key>") {
+			t.Errorf("%s gave %s", source, text)
 		}
 	}
 }
