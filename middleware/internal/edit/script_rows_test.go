@@ -1,0 +1,47 @@
+package edit_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
+)
+
+func TestACopyInAScriptKeepsTheTypeOfItsColumn(t *testing.T) {
+	t.Parallel()
+	table := &message.Table{System: message.SystemPostgres, Columns: []message.Column{{Name: "b", Type: message.TypeBytes}, {Name: "j", Type: message.TypeJSON}}}
+	for line, want := range map[string]string{
+		`return {"b2": r["b"], "j2": r["j"], "made": str(12)}`:   "[b2 bytes j2 json]",
+		`r["b"], r["j"] = r["j"], r["b"]; return msg`:            "[b json j bytes]",
+		`return msg.copy(payload={"x": r["j"]})`:                 "[x json]",
+		`return msg.copy(payload={"b": r["j"]}).payload | {}`:    "[b json]",
+		`msg.text = '{"b":"1"}'; return {"x": msg.payload["b"]}`: "[]",
+	} {
+		b := batchOf(`{"b":"\\\\x00ff","j":"12"}`)
+		b.Describe(table, message.OpInsert)
+		open(t, scriptStep("r = msg.payload", line)).run(b)
+		equal(t, line, fmt.Sprint(lists.Map(b.Row(0).Table.Columns, func(c message.Column) string { return c.Name + " " + c.Type.String() })), want)
+	}
+}
+
+func TestAScriptDoesNotMisreadPointsInAFileWithDecimalCommas(t *testing.T) {
+	t.Parallel()
+	table := &message.Table{Rest: &message.Column{Spelling: message.SpellingCell, Notation: &message.Notation{DecimalComma: true}}}
+	for line, want := range map[string]string{
+		`return msg`:                                     `{"a":"1.250","b":"1,125"}`,
+		`r["c"] = r["b"]; return msg`:                    `{"a":"1.250","b":"1,125","c":"1,125"}`,
+		`return {"x": r["a"]}`:                           `{"x":"1.250"}`,
+		`return {"x": number(r["b"].replace(",", "."))}`: `{"x":1.125}`,
+		`return {"x": r["b"].replace(",", ".")}`:         "would separate thousands",
+		`return {"x": "%.3f" % 1.25}`:                    "would separate thousands",
+		`return {"x": number(r["a"].replace(",", "."))}`: "from a file with decimal commas",
+	} {
+		b := batchOf(`{"a":"1.250","b":"1,125"}`)
+		b.Describe(table, message.OpInsert)
+		if got := open(t, scriptStep("r = msg.payload", line)).result(b); !strings.Contains(got, want) {
+			t.Errorf("%s gave %s", line, got)
+		}
+	}
+}
