@@ -13,11 +13,11 @@ func TestACopyInAScriptKeepsTheTypeOfItsColumn(t *testing.T) {
 	t.Parallel()
 	table := &message.Table{System: message.SystemPostgres, Columns: []message.Column{{Name: "b", Type: message.TypeBytes}, {Name: "j", Type: message.TypeJSON}}}
 	for line, want := range map[string]string{
-		`return {"b2": r["b"], "j2": r["j"], "made": str(12)}`:   "[b2 bytes j2 json]",
-		`r["b"], r["j"] = r["j"], r["b"]; return msg`:            "[b json j bytes]",
-		`return msg.copy(payload={"x": r["j"]})`:                 "[x json]",
-		`return msg.copy(payload={"b": r["j"]}).payload | {}`:    "[b json]",
-		`msg.text = '{"b":"1"}'; return {"x": msg.payload["b"]}`: "[]",
+		`return {"b2": r["b"], "j2": r["j"], "made": str(12)}`:  "[b2 bytes j2 json]",
+		`r["b"], r["j"] = r["j"], r["b"];return msg`:            "[b json j bytes]",
+		`return msg.copy(payload={"x": r["j"]})`:                "[x json]",
+		`return msg.copy(payload={"b": r["j"]}).payload | {}`:   "[b json]",
+		`msg.text = '{"b":"1"}';return {"x": msg.payload["b"]}`: "[]",
 	} {
 		b := batchOf(`{"b":"\\\\x00ff","j":"12"}`)
 		b.Describe(table, message.OpInsert)
@@ -31,7 +31,7 @@ func TestAScriptDoesNotMisreadPointsInAFileWithDecimalCommas(t *testing.T) {
 	table := &message.Table{Rest: &message.Column{Spelling: message.SpellingCell, Notation: &message.Notation{DecimalComma: true}}}
 	for line, want := range map[string]string{
 		`return msg`:                                     `{"a":"1.250","b":"1,125"}`,
-		`r["c"] = r["b"]; return msg`:                    `{"a":"1.250","b":"1,125","c":"1,125"}`,
+		`r["c"] = r["b"];return msg`:                     `{"a":"1.250","b":"1,125","c":"1,125"}`,
 		`return {"x": r["a"]}`:                           `{"x":"1.250"}`,
 		`return {"x": number(r["b"].replace(",", "."))}`: `{"x":1.125}`,
 		`return {"x": r["b"].replace(",", ".")}`:         "would separate thousands",

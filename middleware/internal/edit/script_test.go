@@ -120,7 +120,7 @@ func TestScriptDescribesOnlyWhatItHasLeftAlone(t *testing.T) {
 	equal(t, "payload", open(t, step).result(b), `{"id":1,"mail":5,"doc":null,"new":2}`)
 
 	row := b.Row(0)
-	equal(t, "columns", fmt.Sprint(lists.Map(row.Table.Columns, func(c message.Column) string { return c.Name + " " + c.Type.String() })), "[id integer doc json large unknown new unknown]")
+	equal(t, "columns", fmt.Sprint(lists.Map(row.Table.Columns, func(c message.Column) string { return c.Name + " " + c.Type.String() })), "[id integer doc json large unknown]")
 	equal(t, "key", len(row.Table.Key), 0)
 	equal(t, "notes", fmt.Sprint(row.Op, row.IsJSONNull(1), row.IsUnchanged(2), row.LacksBefore()), "update true true true")
 	equal(t, "original", bsoncore.Document(row.Original()).String(), `{"id": {"$numberLong":"1"}}`)
