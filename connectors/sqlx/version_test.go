@@ -98,6 +98,28 @@ func TestVersionComparesTimesByValue(t *testing.T) {
 	})
 }
 
+func TestVersionIsNeverRounded(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ system, column, exact, inexact, advice string }{
+		{"PostgreSQL", "timestamp", `"2026-10-25T01:10:00Z"`, `"2026-10-25T02:50:00+02:00"`, "timezone: UTC"},
+		{"PostgreSQL", "timestamptz", `"2026-10-25T01:10:00Z"`, `"2026-10-25T01:09:59.999999999Z"`, "unix_ns"},
+		{"MariaDB", "datetime", `"2026-10-25T01:10:00Z"`, `"2026-10-25T01:09:59.9Z"`, "widen the column"},
+		{"MariaDB", "decimal(5, 1)", "2", "1.96", "widen the column"},
+	} {
+		for _, onInexact := range []string{"", "round"} {
+			db := newMirror(t, c.system)
+			db.exec("CREATE TABLE t (id int PRIMARY KEY, n " + c.column + ", price decimal(5, 1))")
+			cfg, price := sqlx.Config{Version: "n"}, "1.3"
+			if cfg.OnInexact = onInexact; onInexact == "round" {
+				price = "1.26"
+			}
+
+			db.start(cfg, "id").apply(t, records(`{"id":1,"n":`+c.exact+`,"price":`+price+`}`, `{"id":1,"n":`+c.inexact+`,"price":9}`), c.advice)
+			db.expect("id, price", "1|1.3")
+		}
+	}
+}
+
 // MySQL has no condition for an upsert, so each value passes through IF.
 func TestVersionChangesNoValueInMySQL(t *testing.T) {
 	t.Parallel()
@@ -119,7 +141,7 @@ func TestVersionRefusesATextColumn(t *testing.T) {
 	eachMirror(t, func(t *testing.T, db mirror) {
 		cfg := sqlx.Config{URL: db.ownerURL, Table: "t", Columns: "auto", Key: []string{"id"}, Version: "n", AutoCreateTable: true}
 		output := start(t, cfg, 1)
-		if err := output.commit(t.Context(), records(`{"id":1,"n":"10"}`).Batch); err == nil || !strings.Contains(err.Error(), "would get a text column") {
+		if err := output.commit(t.Context(), records(`{"id":1,"n":"10"}`).Batch); err == nil || !strings.Contains(err.Error(), "would get a text column") || !strings.Contains(err.Error(), "timestamptz with the step cast") {
 			t.Errorf("created a table with a text for the version: %v", err)
 		}
 

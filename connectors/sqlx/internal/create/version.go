@@ -24,7 +24,7 @@ func checkVersion(cfg *config.Endpoint, columns []inferredColumn, typeOf func(*i
 	}
 
 	if columns[i].name = cfg.Version; textType.MatchString(typeOf(&columns[i])) {
-		return fmt.Errorf(`the version %q would get a text column, in which "9" comes after "10"; column_types: infer or the step cast gives numbers their type`, cfg.Version)
+		return fmt.Errorf(`the version %q would get a text column, in which "9" comes after "10"; give it the type int, decimal or timestamptz with the step cast`, cfg.Version)
 	}
 
 	return nil

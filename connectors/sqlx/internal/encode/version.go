@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
 	"github.com/mqbridge/mqb/message"
 )
@@ -90,9 +92,7 @@ func (e *objectEncoder) checkVersion(payload []byte) error {
 	}
 
 	field := e.valueOf(payload, c)
-	value, err := e.convert(field, &column.Type)
-	e.converter.Rounded.Truncate(0) // the row converts the value again
-
+	value, err := e.convertVersion(field, &column.Type)
 	if err != nil {
 		return e.target.fieldError(c, err)
 	}
@@ -108,6 +108,27 @@ func (e *objectEncoder) checkVersion(payload []byte) error {
 	}
 
 	return nil
+}
+
+// convertVersion is convert for a value that must not change, whatever on_inexact says. Without its offset, an
+// older time may come after a newer one, and after rounding it may equal that one and replace it.
+func (e *objectEncoder) convertVersion(field fieldValue, to *catalog.ColumnType) (convert.Value, error) {
+	configured := e.converter.OnInexact
+	e.converter.OnInexact = "fail"
+	value, err := e.convert(field, to)
+	e.converter.OnInexact = configured
+
+	if refusal, ok := errors.AsType[*convert.RefusalError](err); ok && refusal.IsInexact {
+		refusal.Reason += ", and on_inexact doesn't apply to a version"
+		refusal.Remedy = "widen the column, or round the value in a step"
+
+		if e.target.hasTimeVersion() {
+			refusal.Remedy = "for an offset, use timestamptz, or the step format_date with timezone: UTC; " +
+				"for more digits, widen the column, or use bigint and format_date with format: unix_ns"
+		}
+	}
+
+	return value, err
 }
 
 var (
