@@ -155,7 +155,7 @@ func newEncoder(c *Config, coll *mongo.Collection, claim connectors.Claim) (*enc
 func (e *encoder) clone() *encoder {
 	clone := &encoder{encoding: e.encoding}
 	clone.fields.usesColumns = e.config.hasNativeTypes() && !e.isLetters
-	clone.fields.values = typedValues{rounds: e.config.OnInexact == "round", roundsTimes: e.config.OnInexact == "", exactFields: e.exactFields}
+	clone.fields.values = typedValues{rounds: e.config.OnInexact == "round", roundsTimes: e.config.OnInexact == "", exactFields: e.exactFields, version: e.config.Version}
 	if e.reportRounded != nil {
 		clone.fields.values.rounded.Report = func(field string) { clone.rounded = append(clone.rounded, field) }
 	}

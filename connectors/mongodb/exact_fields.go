@@ -8,14 +8,14 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
-// findExactFields notes the fields that identify a document or its version, so that only on_inexact: round may round them.
+// findExactFields notes the fields that identify a document, so that only on_inexact: round may round them.
 // An output needs no right to list indexes. Without it, only the keys of its settings are known.
 func (e *encoder) findExactFields(ctx context.Context, coll *mongo.Collection) error {
 	if !e.config.hasNativeTypes() || e.config.OnInexact != "" || e.isLetters {
 		return nil
 	}
 
-	e.exactFields = append([]string{"_id", e.config.IDField, e.config.Version}, e.key...)
+	e.exactFields = append([]string{"_id", e.config.IDField}, e.key...)
 
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

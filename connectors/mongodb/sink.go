@@ -11,14 +11,12 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
-	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
 	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/internal/removal"
 	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
@@ -67,7 +65,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 }
 
 func (t *target) newWriter(claim connectors.Claim) *writer {
-	return &writer{sink: t.sink, coll: t.coll, encoder: t.encoder, gate: claim.Gate, displaced: removal.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
+	return &writer{target: t, gate: claim.Gate, displaced: removal.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert
@@ -89,38 +87,8 @@ func (s *sink) createCollection(ctx context.Context, coll *mongo.Collection) err
 		}
 	}
 
-	if key := s.config.Key; key != nil && !slices.Contains(*key, "_id") {
-		return s.createKeyIndex(ctx, coll, *key)
-	}
-
-	return nil
-}
-
-// createKeyIndex creates a unique index on the fields of key, unless there is one.
-func (s *sink) createKeyIndex(ctx context.Context, coll *mongo.Collection, key []string) error {
-	indexes, err := dial.ReadIndexes(ctx, coll)
-	if err != nil {
-		return s.wrapError("look for the index of key on "+coll.Name(), err)
-	}
-
-	for _, index := range indexes {
-		fields := slices.Collect(dial.FieldsOf(index.Lookup("key").Value))
-		hasOther := slices.ContainsFunc(fields, func(field bsoncore.Element) bool { return !slices.Contains(key, field.Key()) })
-		if dial.IsTrue(index.Lookup("unique")) && index.Lookup("partialFilterExpression").IsZero() && len(fields) == len(key) && !hasOther {
-			return nil
-		}
-	}
-
-	fields := lists.Map(key, func(field string) bson.E { return bson.E{Key: field, Value: 1} })
-	_, err = coll.Indexes().CreateOne(ctx, mongo.IndexModel{Keys: bson.D(fields), Options: options.Index().SetUnique(true)})
-	if dial.HasCode(err, dial.CodeDuplicateKey) {
-		err = connectors.Permanent(err, "documents share a key or lack it; remove them, or choose another key")
-	} else if dial.HasCode(err, codeIndexDiffers, codeIndexNameTaken) {
-		err = connectors.Permanent(err, "make the existing index on these fields unique")
-	}
-
-	if err != nil {
-		return s.wrapError("create the unique index of key on "+coll.Name(), err)
+	if key := s.config.indexedKey(); key != nil {
+		return s.createKeyIndex(ctx, coll, key)
 	}
 
 	return nil
@@ -128,9 +96,7 @@ func (s *sink) createKeyIndex(ctx context.Context, coll *mongo.Collection, key [
 
 // writer is a connectors.PlainWriter and a connectors.ConcurrentWriter.
 type writer struct {
-	sink      *sink
-	coll      *mongo.Collection
-	encoder   *encoder
+	*target
 	gate      func() error
 	spare     sync.Pool // of *workspace
 	displaced *displaced.Rows
@@ -171,13 +137,17 @@ func (w *writer) Write(ctx context.Context, batch *message.Batch, i, j int) erro
 
 // writeDocuments encodes and applies messages. It returns the rows of docs whose _id existed.
 func (w *writer) writeDocuments(ctx context.Context, docs *workspace, batch *message.Batch, i, j int) (existed []int, err error) {
-	if err := w.gate(); err != nil {
-		return nil, err
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	defer context.AfterFunc(w.life, cancel)()
+
+	if err := w.restoreKeyIndex(ctx); err != nil {
+		return nil, err
+	}
+
+	if err := w.gate(); err != nil {
+		return nil, err
+	}
 
 	refused, err := docs.encoder.add(ctx, &docs.documents, batch, i, j)
 	if err != nil {

@@ -3,6 +3,7 @@ package mongodb
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/mongo"
@@ -20,6 +21,7 @@ type target struct {
 	sink    *sink
 	coll    *mongo.Collection
 	encoder *encoder
+	log     *slog.Logger
 }
 
 func (s *sink) openTarget(ctx context.Context, coll *mongo.Collection, claim connectors.Claim) (*target, error) {
@@ -36,7 +38,7 @@ func (s *sink) openTarget(ctx context.Context, coll *mongo.Collection, claim con
 		return nil, s.wrapError("list the indexes of "+coll.Name(), err)
 	}
 
-	return &target{sink: s, coll: coll, encoder: encoder}, nil
+	return &target{sink: s, coll: coll, encoder: encoder, log: claim.Log}, nil
 }
 
 // maxNamespaceBytes is the limit for the names of a database and a sharded collection, with a dot between them.

@@ -216,6 +216,22 @@ func (t *txn) apply(ctx context.Context, rows []int) (*applier, error) {
 	return nil, nil
 }
 
+// eachTarget calls visit for the collections of rows, which are sorted by their part, until it fails.
+func (t *txn) eachTarget(ctx context.Context, rows []int, visit func(*target, context.Context) error) error {
+	previous := -1
+	for _, row := range rows {
+		if part := t.docs.rows[row].part; part != previous {
+			if err := visit(t.parts[part].target, ctx); err != nil {
+				return err
+			}
+
+			previous = part
+		}
+	}
+
+	return nil
+}
+
 // Rows implements connectors.Txn.
 func (t *txn) Rows() int { return len(t.docs.rows) }
 
@@ -274,6 +290,12 @@ func (t *txn) Commit(ctx context.Context, swap connectors.Swap) error {
 			rows, inOrder = inOrder, nil
 		case repeated:
 			w.searching = searchAfterRepeat
+		case errors.Is(err, errNoKeyIndex) && tries > 0:
+			if err := t.eachTarget(ctx, rows, (*target).restoreKeyIndex); err != nil {
+				return err
+			}
+
+			tries--
 		case err == nil:
 			w.displaced.Commit()
 			return nil
@@ -326,6 +348,11 @@ func (w *txWriter) commit(ctx context.Context, t *txn, rows *[]int, swap connect
 	case errors.Is(err, errRefused):
 		return false, a.refused.AsError()
 	case err != nil:
+		return false, err
+	}
+
+	// The transaction now locks its collections, so nobody can drop an index between this check and the commit.
+	if err := t.eachTarget(ctx, *rows, (*target).checkKeyIndex); err != nil {
 		return false, err
 	}
 

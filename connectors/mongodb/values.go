@@ -27,6 +27,7 @@ type typedValues struct {
 	// roundsTimes means that on_inexact is not set. The times of exactFields are still refused.
 	roundsTimes bool
 	exactFields []string
+	version     string // the field that is never rounded, or ""
 	field       string // that is being appended
 	rounded     convert.RoundedFields
 }
@@ -189,14 +190,14 @@ func (t *typedValues) parseDecimal(text string) (bson.Decimal128, error) {
 			return d, nil
 		}
 
-		if d, err := bson.ParseDecimal128(number.Text('e', decimalDigits-1)); err == nil && t.rounds {
+		if d, err := bson.ParseDecimal128(number.Text('e', decimalDigits-1)); err == nil && t.rounds && !t.isVersion() {
 			return d, nil
 		} else if err == nil {
-			return d, inexactError(text, "a Decimal128 has only 34 digits")
+			return d, t.inexactError(text, "a Decimal128 has only 34 digits")
 		}
 	}
 
-	return bson.Decimal128{}, unfitError(text, "a Decimal128")
+	return bson.Decimal128{}, t.unfitError(text, "a Decimal128")
 }
 
 func mantissaOf(number string) []byte {
@@ -214,12 +215,16 @@ func (t *typedValues) appendDate(dst []byte, v convert.Value, raw []byte) ([]byt
 	at, exists := moment.Time()
 	switch {
 	case !isFinite || !exists:
-		return dst, unfitError(string(raw), "a MongoDB date")
-	case at.Nanosecond()%int(time.Millisecond) == 0 || t.rounds:
+		return dst, t.unfitError(string(raw), "a MongoDB date")
+	case at.Nanosecond()%int(time.Millisecond) == 0:
+	case t.isVersion():
+		return dst, fmt.Errorf("has the value %.60s, but a MongoDB date has only milliseconds, and a version is never rounded "+
+			"(make it a number with the step format_date and format: unix_us or unix_ns)", raw)
+	case t.rounds:
 	case !t.roundsTimes:
-		return dst, inexactError(string(raw), "a MongoDB date has only milliseconds")
+		return dst, t.inexactError(string(raw), "a MongoDB date has only milliseconds")
 	case slices.Contains(t.exactFields, t.field):
-		return dst, inexactError(string(raw), "a MongoDB date has only milliseconds, and rounding a key could merge documents")
+		return dst, t.inexactError(string(raw), "a MongoDB date has only milliseconds, and rounding a key could merge documents")
 	default:
 		t.rounded.Add(t.field)
 		at = at.Truncate(time.Millisecond) // so that 23:59:59.999999 keeps its day
@@ -228,11 +233,21 @@ func (t *typedValues) appendDate(dst []byte, v convert.Value, raw []byte) ([]byt
 	return binary.LittleEndian.AppendUint64(dst, uint64(at.Add(time.Millisecond/2).UnixMilli())), nil
 }
 
-func inexactError(value, limit string) error {
+func (t *typedValues) isVersion() bool { return t.version != "" && t.field == t.version }
+
+func (t *typedValues) inexactError(value, limit string) error {
+	if t.isVersion() {
+		return fmt.Errorf("has the value %.60s, but %s, and a version is never rounded (round it in a step)", value, limit)
+	}
+
 	return fmt.Errorf("has the value %.60s, but %s (set on_inexact: round, or value_types: json to store the payload's text)", value, limit)
 }
 
-func unfitError(value, target string) error {
+func (t *typedValues) unfitError(value, target string) error {
+	if t.isVersion() {
+		return fmt.Errorf("has the value %.60s, which doesn't fit %s (change it with transform)", value, target)
+	}
+
 	return fmt.Errorf("has the value %.60s, which doesn't fit %s (change it with transform, or set value_types: json to store the payload's text)", value, target)
 }
 

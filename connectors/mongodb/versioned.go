@@ -65,10 +65,14 @@ func versionedAction(plain action, change *changes.Edit) (action, error) {
 }
 
 // checkRecordVersion refuses a document whose version is missing, or has no place in the order.
-func checkRecordVersion(doc bson.Raw, field string) (err error) {
+func (c *Config) checkRecordVersion(doc bson.Raw) (err error) {
+	field := c.Version
+
 	switch version := doc.Lookup(field); {
 	case version.IsZero() || version.Type == bson.TypeNull:
 		err = fmt.Errorf("version %q is missing or null", field)
+	case version.Type == bson.TypeString && !c.hasNativeTypes():
+		err = fmt.Errorf(`version %q is a text, in which "9" comes after "10" (set value_types: native, with which the step cast can give it a type)`, field)
 	case version.Type == bson.TypeString:
 		err = fmt.Errorf(`version %q is a text, in which "9" comes after "10" (cast it to int, decimal or timestamptz in a step)`, field)
 	case version.Type != bson.TypeDateTime && !isFiniteNumber(version):

@@ -123,3 +123,16 @@ func TestPartitionsThatInsertTheSameKeysLeaveTheHighestVersions(t *testing.T) {
 		t.Errorf("%d documents, of which %d have the highest version, want %d", len(all), len(highest), keys)
 	}
 }
+
+func TestAVersionIsNeverRounded(t *testing.T) {
+	t.Parallel()
+	for keys, advice := range map[string]string{"": "unix_us", "on_inexact: round": "unix_us", "on_inexact: fail": "unix_us", "value_types: json": "set value_types: native"} {
+		o := newTarget(t, false, "format: raw, key: id, version: at, "+keys)
+		expectRefusals(t, o.write(rowWithMicroseconds("at")), advice)
+	}
+
+	table := ordersTable("id")
+	table.Columns[1].Type = message.TypeDecimal
+	o := newTarget(t, false, "format: raw, key: id, version: v, on_inexact: round")
+	expectRefusals(t, o.write(changesOf(table, "insert 1 0."+strings.Repeat("9", 35)+" a")), "never rounded")
+}
