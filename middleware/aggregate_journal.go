@@ -55,6 +55,10 @@ type journalHead struct {
 	// First is the first page that is needed. Those from Obsolete up to it may not be removed yet.
 	First    uint64 `json:"first"`
 	Obsolete uint64 `json:"obsolete"`
+	// Source is the identity of the data that the last run has read. Earlier releases didn't note it.
+	Source string `json:"source,omitempty"`
+	// IsEnded means that other data has replaced it, which has the next journal.
+	IsEnded bool `json:"ended,omitempty"`
 }
 
 type journalPage struct {
@@ -110,20 +114,54 @@ func (j *journal) pageKeys(from, to uint64) (keys []string) {
 	return keys
 }
 
-// begin reads the journal of earlier runs.
-func (j *journal) begin(ctx context.Context) error {
-	for err := state.ErrConflict; err != nil; err = j.saveHead(ctx, j.head) {
-		if !errors.Is(err, state.ErrConflict) {
+// runStart says what a run reads, and from where.
+type runStart struct {
+	source   string // as in checkpoint.Record
+	position string // a sort key
+	wasReset bool
+}
+
+// replaces reports whether the run reads other data than the journal is about, such as a topic that was created
+// again. The identity alone doesn't prove that, since that of a file grows with it. But a crash never goes back
+// before a durable position.
+func (r runStart) replaces(head journalHead) bool {
+	hasGoneBack := r.wasReset && r.position < head.Durable
+	return hasGoneBack && r.source != head.Source && (head.Source != "" || r.position == "")
+}
+
+// begin reads the journal of earlier runs. Positions in replaced data mean nothing for the new data, so
+// the partition then continues under another name, here and in the states.
+func (j *journal) begin(ctx context.Context, start runStart) error {
+	identity := j.partition
+	for number := 2; ; number++ {
+		if err := j.takeHead(ctx, start); err != nil {
 			return err
 		}
 
-		if j.head, j.headVersion, err = j.loadHead(ctx); err != nil {
-			return err
+		if !j.head.IsEnded {
+			break
 		}
+
+		j.partition = strconv.Itoa(number) + "#" + identity
 	}
 
 	j.hasBegun, j.next, j.removed = true, j.head.First, j.head.Obsolete
 	return j.catchUp(ctx)
+}
+
+// takeHead loads the head, and saves it as that of this run.
+func (j *journal) takeHead(ctx context.Context, start runStart) (err error) {
+	for {
+		if j.head, j.headVersion, err = j.loadHead(ctx); err != nil || j.head.IsEnded {
+			return err
+		}
+
+		head := j.head
+		head.Source, head.IsEnded = start.source, start.replaces(head)
+		if err := j.saveHead(ctx, head); !errors.Is(err, state.ErrConflict) {
+			return err
+		}
+	}
 }
 
 // loadHead returns errNewerRun if the head belongs to one.

@@ -1,12 +1,14 @@
 package middleware_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -123,4 +125,72 @@ func TestTheMessagesOfARecordCountAlthoughOneOfThemStopsTheRoute(t *testing.T) {
 	}
 
 	pass(t, p.open(t, 0), records(1, `{"k":1}`), counted(3))
+}
+
+func TestReplacedDataCountsAfterAResetOfItsPartition(t *testing.T) {
+	t.Parallel()
+	type run struct {
+		source   string
+		start    int64
+		wasReset bool
+		want     int // the count of the record at start
+	}
+
+	// A first run has counted three records of the source "a", or of an unknown one, and two are durable.
+	for name, test := range map[string]struct {
+		first string
+		runs  []run
+	}{
+		"replaced, with crashes":    {"a", []run{{"b", 0, true, 4}, {"b", 0, true, 4}, {"b", 1, true, 5}, {"b", 1, true, 5}}},
+		"replaced twice":            {"a", []run{{"b", 0, true, 4}, {"b", 1, true, 5}, {"c", 0, true, 6}, {"c", 0, true, 6}}},
+		"reset, and then set":       {"a", []run{{"b", 1, true, 4}}},
+		"the same data":             {"a", []run{{"a", 0, true, 3}}},
+		"a file that has grown":     {"a", []run{{"ab", 2, true, 3}}},
+		"a grown file, set back":    {"a", []run{{"ab", 0, false, 3}}},
+		"upgraded during a reread":  {"", []run{{"a", 1, true, 3}}},
+		"replaced before upgrading": {"", []run{{"b", 0, true, 4}}},
+	} {
+		for _, leg := range []string{connectors.LegOut, "copy"} {
+			t.Run(name+"/"+leg, func(t *testing.T) {
+				t.Parallel()
+				stage, _ := countingStage(t)
+				claim := connectors.Claim{RouteUID: "uid", Leg: leg, Partition: connectors.Partition{ID: "p"}}
+				open := func(r run) connectors.Middleware {
+					claim.Epoch++
+					claim.Rewound, claim.Record = r.wasReset, checkpoint.Record{}
+					claim.RecordOf = func(context.Context, string) (checkpoint.Record, error) {
+						return checkpoint.Record{Source: r.source}, nil
+					}
+
+					if leg == connectors.LegOut {
+						claim.Record.Source = r.source
+					}
+
+					if r.start > 0 {
+						claim.Record.Position = after(r.start)
+					}
+
+					m, err := stage.Open(t.Context(), claim)
+					if err != nil {
+						t.Fatal(err)
+					}
+
+					if r.start > 0 {
+						settle(t, m.(connectors.Settler), r.start)
+					}
+
+					return m
+				}
+
+				m := open(run{source: test.first})
+				pass(t, m, records(0, `{"k":1}`, `{"k":1}`), counted(1)+" "+counted(2))
+				pass(t, m, records(2, `{"k":1}`), counted(3))
+				settle(t, m.(connectors.Settler), 2)
+
+				for _, r := range test.runs {
+					pass(t, open(r), records(r.start, `{"k":1}`), counted(r.want))
+				}
+			})
+		}
+	}
 }

@@ -87,11 +87,26 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 		return m, nil
 	}
 
-	if err := m.journal.begin(ctx); err != nil {
+	start, err := findRunStart(ctx, claim)
+	if err == nil {
+		err = m.journal.begin(ctx, start)
+	}
+
+	if err != nil {
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
 
+	m.partition = m.journal.partition
 	return replayingAggregate{m}, nil
+}
+
+func findRunStart(ctx context.Context, claim connectors.Claim) (start runStart, err error) {
+	record := claim.Record
+	if claim.Leg != connectors.LegOut && claim.RecordOf != nil { // the record of a leg lacks the source
+		record, err = claim.RecordOf(ctx, claim.Partition.ID)
+	}
+
+	return runStart{source: record.Source, position: max(record.Position.Sort, claim.Record.Position.Sort), wasReset: claim.Rewound}, err
 }
 
 // claimScopes returns the scope of each entry. With read_only, all are zero.
