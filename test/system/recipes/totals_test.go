@@ -228,7 +228,14 @@ func mongoTotals(t *testing.T) totalsOutput {
 
 func loadTotals(t *testing.T, kafka *harness.KafkaBroker, feed *salesFeed, name, store string, output totalsOutput) *recipe {
 	return loadRecipe(t, "totals", "  totals:\n", "  "+name+":\n", "broker:9092", kafka.Addr, "topic: sales, group_id: totals", "topic: "+feed.topic+", group_id: "+feed.topic+name,
-		"postgres://mqb@db/state", store, onTotalsPage(t, postgresOutput), output.yaml)
+		totalsStore, withTable(store, "mqb_aggregate_"+name), onTotalsPage(t, postgresOutput), output.yaml)
+}
+
+const totalsStore = "postgres://mqb@db/state/mqb_aggregate_totals"
+
+func withTable(databaseURL, table string) string {
+	base, _, _ := strings.Cut(databaseURL, "?")
+	return base + "/" + table + databaseURL[len(base):]
 }
 
 func TestTotalsSurviveAKillAndCanBeRebuilt(t *testing.T) {
