@@ -118,7 +118,7 @@ import (
 //	Backlogger                 Source        measures the lag without a reader
 //	LogHolder                  Source        measures the log that its server keeps
 //	Warner                     Source        warns of what its server hides
-//	LeftoverLister             Source, Sink  names what outlasts a deleted route
+//	LeftoverLister             Source, Sink  names what outlasts a deleted route, as may the Stage of a route.StateKeeper
 //	LockFinder                 Source, Sink  finds the lock that a call waits for
 //	ThrottleReporter           Source, Sink  knows that a quota slows it down
 //	ConnectionSharer           config        counts its connections to a server
@@ -189,6 +189,10 @@ func As[T any](component any) (found T, ok bool) {
 			component = wrapper.Unwrap()
 		case ReaderWrapper:
 			component = wrapper.Unwrap()
+		case bypassStage:
+			component = wrapper.Stage
+		case checkedStage:
+			component = wrapper.Stage
 		default:
 			return found, false
 		}

@@ -100,7 +100,7 @@ type Result struct {
 	Reason string
 	// Diff compares the stored route with the file.
 	Diff []route.Difference
-	// Weaker has a sentence for each guarantee that the change lowers.
+	// Weaker has a sentence for each guarantee that the change lowers, and for each state that it leaves behind.
 	Weaker []string
 	// Leftovers stay after a route is Deleted.
 	Leftovers []Leftover

@@ -311,6 +311,7 @@ func (c *Catalog) inspectEnded(ctx context.Context, name string) (*inventory, er
 	} else if !def.Spec.IsDrainer() {
 		names = namesOf(def.Spec)
 		c.askConnectors(ended, def.Spec)
+		ended.leftovers = append(ended.leftovers, c.listStates(def.Spec)...)
 		if outbox := def.Spec.Outbox; outbox != nil {
 			ended.leftovers = append(ended.leftovers, connectors.Leftover{
 				Kind: "outbox tables", Place: outbox.Location(), Advice: "the rows of this route are deleted; drop both tables if no other route uses them",

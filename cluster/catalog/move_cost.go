@@ -39,6 +39,20 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		return "", err
 	}
 
+	cost, err := c.describeMove(ctx, entry, def, partitions, value)
+	if err != nil || len(partitions) > 0 { // a single partition keeps its series, so states know its records
+		return cost, err
+	}
+
+	for _, state := range c.listStates(def.Spec) {
+		cost += ". The " + describeLeftover(state).What + " stay in " + state.Place + ", and records that are read again count on top of them"
+	}
+
+	return cost, nil
+}
+
+func (c *Catalog) describeMove(ctx context.Context, entry Entry, def definition, partitions []string, value string) (string, error) {
+	name := entry.Name
 	whole := remedy.Partition{Spec: def.Spec}
 	input := def.Spec.InputCapabilities()
 	switch {
@@ -51,7 +65,7 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 	}
 
 	var claims []claim
-	err = c.withStore(ctx, def.Spec, func(store checkpoint.Store) (err error) {
+	err := c.withStore(ctx, def.Spec, func(store checkpoint.Store) (err error) {
 		claims, err = c.listClaims(staleread.Allow(ctx), store, entry)
 		return err
 	})

@@ -192,6 +192,7 @@ func (c *Catalog) describeChange(res *Result, entry *Entry, def definition) {
 
 	if old, err := c.decodeStored(*entry, entry.Route.Spec); err == nil {
 		res.Diff, res.Weaker = route.Diff(old.Spec, def.Spec), append(weakerGuarantees(old.inferred, def.inferred), res.Weaker...)
+		res.Weaker = append(res.Weaker, c.describeLeftStates(old.Spec, def.Spec)...)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -137,4 +138,50 @@ func TestPurgeRemovesOnlyTheConsumersOfThisRoute(t *testing.T) {
 			t.Errorf("%s: NATS says %v, Redis says %v", name, natsErr, redisErr)
 		}
 	}
+}
+
+func TestCommandsSayThatTheStatesOfAnAggregateStay(t *testing.T) {
+	t.Parallel()
+	n, database, input := startWorkingNode(t), harness.Postgres(t).NewDatabase(t), filepath.Join(t.TempDir(), "in.jsonl")
+	if err := os.WriteFile(input, []byte(`{"k":1}`+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	server, _, _ := strings.Cut(database[strings.IndexByte(database, '@')+1:], "?")
+	table := "postgres://" + server + "/mqb_aggregate_sums"
+	counting := fmt.Sprintf(`file: {path: %q}, steps: [aggregate: {store: "postgres://postgres:hush@%s", key: "${payload:k}", into: s, fields: {n: count}, on_error: fail}]`, input, server)
+	apply := func(input string, flags ...string) result {
+		got := mqbctl(t, fmt.Sprintf(`routes: {sums: {input: {%s}, output: {"null": {}}}}`, input), slices.Concat([]string{"apply", "-"}, flags, n.flags)...)
+		wantOutput(t, got, 0)
+		return got
+	}
+
+	apply(counting)
+	eventually(t, "the route has opened its store", func() bool {
+		return harness.PostgresValue[bool](t, database, "SELECT to_regclass('mqb_aggregate_sums') IS NOT NULL")
+	})
+
+	for _, change := range []struct {
+		from, to string
+		isLeft   bool
+	}{
+		{"into: s", "into: w", true},
+		{"payload:k", "payload:id", true},
+		{server, server + "/other", true},
+		{server, server + "/mqb_aggregate_sums", false},
+		{"hush", "quiet", false},
+		{"n: count", "n: count, m: count", false},
+	} {
+		got := apply(strings.Replace(counting, change.from, change.to, 1), "--dry-run")
+		if strings.Contains(got.out, "! aggregate states s by ${payload:k} stay behind in "+table+":") != change.isLeft {
+			t.Errorf("after a change to %s:\n%s", change.to, got.out)
+		}
+	}
+
+	if got := n.run("checkpoint", "reset", "sums"); !strings.Contains(got.err, "stay in "+table+", and records that are read again count on top") {
+		t.Errorf("the question lacks the states:\n%s", got.err)
+	}
+
+	wantOutput(t, n.run("delete", "sums", "--purge"), 0, "stays: aggregate states s by ${payload:k} in "+table)
+	harness.PostgresExec(t, database, "DROP TABLE mqb_aggregate_sums")
 }

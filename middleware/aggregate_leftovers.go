@@ -1,0 +1,43 @@
+package middleware
+
+import (
+	"net/url"
+	"strings"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/middleware/state"
+)
+
+// Leftovers implements connectors.LeftoverLister. mqb never removes states, since other routes may read them.
+func (s *aggregateStage) Leftovers() []connectors.Leftover {
+	if place, _ := state.Parse(s.config.Store); place == state.Memory || s.config.Store == "" || s.config.ReadOnly {
+		return nil
+	}
+
+	table := s.site.Spec.MaskText(describeTable(s.config.Store, storeOptions(aggregatePrefix, s.site).Table))
+
+	return lists.Map(s.config.entries, func(entry *AggregateEntry) connectors.Leftover {
+		return connectors.Leftover{
+			Kind: "aggregate states", Name: entry.path.String() + " by " + entry.Key, Place: table,
+			Advice: "a new route with this table counts on top of them",
+		}
+	})
+}
+
+// describeTable returns the URL of a store with its table, and without login and options.
+func describeTable(store, defaultTable string) string {
+	place, _ := state.Parse(store)
+	store, _, _ = strings.Cut(store, "?")
+	if place == state.Local {
+		return store + ", table " + defaultTable
+	}
+
+	scheme, rest, _ := strings.Cut(store, "://")
+	parts := strings.SplitN(rest[strings.LastIndexByte(rest, '@')+1:], "/", 3)
+	if len(parts) < 3 || parts[2] == "" {
+		parts = append(parts[:min(len(parts), 2)], url.PathEscape(defaultTable))
+	}
+
+	return scheme + "://" + strings.Join(parts, "/")
+}
