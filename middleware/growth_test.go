@@ -178,6 +178,10 @@ func worstCases() map[string][]worstCase {
 			{step: `{b: "${payload:a}${payload:a}"}`, batch: large, limit: 12 * mib},
 			{step: `{b: ` + text(100_000) + `}`, batch: many(5000, "{}"), limit: growth.PortionBytes},
 		},
+		"script": {
+			{step: `"def process(msg): return {'a': 'x' * 100000}"`, batch: many(5000, "{}"), limit: growth.PortionBytes},
+			{step: `"def process(msg): return [msg.copy() for item in msg.payload['items']]"`, batch: longAndList, err: "raise max_steps"},
+		},
 		"set_key":       {{step: `a`, batch: large}},
 		"set_metadata":  {{step: `{a: "${payload:a}"}`, batch: large}, {step: `{a: ` + text(100_000) + `}`, batch: many(5000, "{}"), limit: growth.PortionBytes}},
 		"set_tombstone": {{step: `{expression: 'upper(a) == ""'}`, batch: large}},

@@ -247,7 +247,7 @@ func fromJSON(m *meter, v starlark.Value) (starlark.Value, error) {
 }
 
 func toJSON(m *meter, v starlark.Value) (starlark.Value, error) {
-	text, err := (&encoder{meter: m}).encode(v, "")
+	text, err := m.encode(v, "")
 	return starlark.String(text), err
 }
 

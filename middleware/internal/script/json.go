@@ -106,19 +106,20 @@ type encoder struct {
 	text  []byte
 }
 
-// encode appends a value that may have been read from source, and returns its JSON.
-func (e *encoder) encode(v starlark.Value, source string) (string, error) {
-	start := len(e.text)
+// encode returns the JSON of a value that may have been read from source.
+func (m *meter) encode(v starlark.Value, source string) (string, error) {
+	e := encoder{meter: m, text: m.scratch[:0]}
+	defer func() { m.scratch = e.text }()
+
 	isSame, err := e.value(v, strings.TrimSpace(source), 0)
 	switch {
 	case err != nil:
 		return "", err
 	case isSame:
-		e.text = e.text[:start]
 		return source, nil
 	}
 
-	return view(e.text[start:]), e.meter.allocate(len(e.text)-start, 1)
+	return string(e.text), m.allocate(len(e.text), 1)
 }
 
 // write needs no count of its own: the meter has room for the whole text, which encode counts at its end.

@@ -68,7 +68,7 @@ func (m *message) Attr(name string) (_ starlark.Value, err error) {
 
 		return m.payload, nil
 	case "text":
-		text, err := m.text(&encoder{meter: m.meter})
+		text, err := m.text()
 		return starlark.String(text), err
 	case "key":
 		if m.base.Key != nil {
@@ -160,18 +160,18 @@ func scalarText(v starlark.Value) (string, error) {
 	return "", wrongType("a text or a number", v)
 }
 
-func (m *message) text(e *encoder) (string, error) {
+func (m *message) text() (string, error) {
 	if m.payload == nil {
 		return view(m.base.Payload), nil
 	}
 
-	return e.encode(m.payload, view(m.base.Payload))
+	return m.meter.encode(m.payload, view(m.base.Payload))
 }
 
 // result returns the message as it is now. Later changes of its values don't reach the result.
-func (m *message) result(e *encoder) (Message, error) {
+func (m *message) result() (Message, error) {
 	result := m.base
-	text, err := m.text(e)
+	text, err := m.text()
 	if err != nil {
 		return result, err
 	}
@@ -251,7 +251,7 @@ func copyMessage(m *meter, args starlark.Tuple, kwargs []starlark.Tuple) (starla
 		}
 	}
 
-	base, err := changed.result(&encoder{meter: m})
+	base, err := changed.result()
 	if err != nil {
 		return nil, err
 	}

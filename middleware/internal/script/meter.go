@@ -38,7 +38,8 @@ type meter struct {
 	limits    Limits
 	ctx       context.Context
 	bytesLeft int64
-	stopped   error // why the thread was canceled
+	stopped   error  // why the thread was canceled
+	scratch   []byte // of encode
 	// returnLine is that of the last return of process.
 	returnLine int32
 

@@ -47,8 +47,8 @@ func TestGrowthEndsAtALimitBeforeItIsAllocated(t *testing.T) {
 
 func TestTheDefaultLimitsAllowALargeRecord(t *testing.T) {
 	t.Parallel()
-	record := `{"items":[` + strings.Repeat(`{"sku":"A-17","price":19.90,"qty":3},`, 19_999) + `{"price":0.01,"qty":1}]}`
-	if got := payloads(body(`return {"total": sum([i["price"] * i["qty"] for i in r["items"]])}`), record); got != `{"total":1193940.31}` {
+	record := `{"items":[` + strings.Repeat(`{"sku":"A-17","price":19.90,"qty":3},`, 9_999) + `{"price":0.01,"qty":1}]}`
+	if got := payloads(body(`return {"total": sum([i["price"] * i["qty"] for i in r["items"]])}`), record); got != `{"total":596940.31}` {
 		t.Error(got)
 	}
 

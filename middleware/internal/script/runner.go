@@ -17,7 +17,6 @@ type Runner struct {
 	process *starlark.Function
 	params  map[string]string
 	meter   *meter
-	encoder encoder
 	results []Message
 }
 
@@ -27,7 +26,7 @@ func (p *Program) NewRunner() *Runner { return p.NewRunnerWithin(p.limits.Bytes)
 // NewRunnerWithin returns a runner that may have fewer bytes for each record. If that's too few, the error is ErrBytes.
 func (p *Program) NewRunnerWithin(bytes int64) *Runner {
 	m := newMeter(Limits{Steps: p.limits.Steps, Bytes: min(bytes, p.limits.Bytes)})
-	return &Runner{process: p.process, params: p.params, meter: m, encoder: encoder{meter: m}}
+	return &Runner{process: p.process, params: p.params, meter: m}
 }
 
 // Run returns what the script makes of a message. The results may refer to in, and are valid until the next call.
@@ -55,9 +54,8 @@ func (r *Runner) Run(ctx context.Context, in Message) ([]Message, error) {
 
 func (r *Runner) reset() {
 	clear(r.results)
-	r.results, r.encoder.text = r.results[:0], r.encoder.text[:0]
-	if cap(r.encoder.text) > maxSpareBytes || cap(r.results)*fieldBytes > maxSpareBytes {
-		r.results, r.encoder.text = nil, nil
+	if r.results = r.results[:0]; cap(r.meter.scratch) > maxSpareBytes || cap(r.results)*fieldBytes > maxSpareBytes {
+		r.results, r.meter.scratch = nil, nil
 	}
 }
 
@@ -101,7 +99,7 @@ func (r *Runner) add(given *message, v starlark.Value) error {
 		return fmt.Errorf("a result %w (for other payloads, set msg.payload or msg.text)", wrongType("a message or a dict", v))
 	}
 
-	result, err := source.result(&r.encoder)
+	result, err := source.result()
 	if err != nil {
 		return err
 	}

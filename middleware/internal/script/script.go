@@ -31,7 +31,7 @@ type Limits struct {
 // The limits of a script that names none.
 const (
 	DefaultSteps = 10_000_000
-	DefaultBytes = 64 << 20
+	DefaultBytes = 16 << 20
 )
 
 // entryName is the function that gets each message.
