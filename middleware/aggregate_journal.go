@@ -126,7 +126,7 @@ type runStart struct {
 // before a durable position.
 func (r runStart) replaces(head journalHead) bool {
 	hasGoneBack := r.wasReset && r.position < head.Durable
-	return hasGoneBack && r.source != head.Source && (head.Source != "" || r.position == "")
+	return hasGoneBack && head.Source != "" && r.source != head.Source
 }
 
 // begin reads the journal of earlier runs. Positions in replaced data mean nothing for the new data, so

@@ -141,14 +141,14 @@ func TestReplacedDataCountsAfterAResetOfItsPartition(t *testing.T) {
 		first string
 		runs  []run
 	}{
-		"replaced, with crashes":    {"a", []run{{"b", 0, true, 4}, {"b", 0, true, 4}, {"b", 1, true, 5}, {"b", 1, true, 5}}},
-		"replaced twice":            {"a", []run{{"b", 0, true, 4}, {"b", 1, true, 5}, {"c", 0, true, 6}, {"c", 0, true, 6}}},
-		"reset, and then set":       {"a", []run{{"b", 1, true, 4}}},
-		"the same data":             {"a", []run{{"a", 0, true, 3}}},
-		"a file that has grown":     {"a", []run{{"ab", 2, true, 3}}},
-		"a grown file, set back":    {"a", []run{{"ab", 0, false, 3}}},
-		"upgraded during a reread":  {"", []run{{"a", 1, true, 3}}},
-		"replaced before upgrading": {"", []run{{"b", 0, true, 4}}},
+		"replaced, with crashes":   {"a", []run{{"b", 0, true, 4}, {"b", 0, true, 4}, {"b", 1, true, 5}, {"b", 1, true, 5}}},
+		"replaced twice":           {"a", []run{{"b", 0, true, 4}, {"b", 1, true, 5}, {"c", 0, true, 6}, {"c", 0, true, 6}}},
+		"reset, and then set":      {"a", []run{{"b", 1, true, 4}}},
+		"the same data":            {"a", []run{{"a", 0, true, 3}}},
+		"a file that has grown":    {"a", []run{{"ab", 2, true, 3}}},
+		"a grown file, set back":   {"a", []run{{"ab", 0, false, 3}}},
+		"upgraded during a reread": {"", []run{{"a", 1, true, 3}}},
+		"reset before upgrading":   {"", []run{{"a", 0, true, 3}}},
 	} {
 		for _, leg := range []string{connectors.LegOut, "copy"} {
 			t.Run(name+"/"+leg, func(t *testing.T) {

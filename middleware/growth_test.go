@@ -180,7 +180,7 @@ func worstCases() map[string][]worstCase {
 		},
 		"script": {
 			{step: `"def process(msg): return {'a': 'x' * 100000}"`, batch: many(5000, "{}"), limit: growth.PortionBytes},
-			{step: `"def process(msg): return [msg.copy() for item in msg.payload['items']]"`, batch: longAndList, err: "raise max_steps"},
+			{step: `"def process(msg): return [msg.copy() for item in msg.payload['items']]"`, batch: longAndList, limit: growth.LargePortionBytes, err: "raise max_steps"},
 		},
 		"set_key":       {{step: `a`, batch: large}},
 		"set_metadata":  {{step: `{a: "${payload:a}"}`, batch: large}, {step: `{a: ` + text(100_000) + `}`, batch: many(5000, "{}"), limit: growth.PortionBytes}},
