@@ -14,11 +14,11 @@ import (
 
 type scriptConfig struct {
 	Code     string            `yaml:"code" template:"literal" doc:"The script. Variables such as ${NAME} are not replaced in it: use params."`
-	File     string            `yaml:"file" doc:"A file with the script, in place of code. The path begins at the folder of the route file. Its text is stored with the route, so nodes don't need the file."`
+	File     string            `yaml:"file" names:"nothing" doc:"A file with the script, in place of code. The path begins at the folder of the route file. Its text is stored with the route, so nodes don't need the file."`
 	Name     string            `yaml:"name" doc:"What errors call the script. The default is the path in file."`
 	Params   map[string]string `yaml:"params" doc:"Texts that the script reads from the dict params. They may have variables and references to secrets. A value is hidden if its name has a word such as key, secret, token or password."`
 	MaxSteps int64             `yaml:"max_steps" default:"10000000" min:"1" doc:"A record is bad if the script takes more steps for it."`
-	MaxBytes route.Bytes       `yaml:"max_bytes" default:"64MiB" min:"1KiB" max:"1GiB" doc:"A record is bad if the script needs more memory for it."`
+	MaxBytes route.Bytes       `yaml:"max_bytes" default:"16MiB" min:"1KiB" max:"1GiB" doc:"A record is bad if the script needs more memory for it."`
 
 	program *script.Program
 	runners *runners
@@ -71,31 +71,31 @@ func (*scriptConfig) capabilities() route.MiddlewareCapabilities {
 	return route.MiddlewareCapabilities{Shape: route.ShapeSplit, DerivesIDs: true, Drops: true, Edits: true, ReadsFields: true, ReplaySame: true}
 }
 
-// TraceKey implements route.KeyTracer. A value may be made of all that the script mentions.
+// TraceKey implements route.KeyTracer. What a script may set, it may make of all that it can read.
 func (c *scriptConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
-	from := []route.KeyPart{part, route.WholePayload()}
-	isKept := part.Namespace == "message" || isOwnMetadata(part.Name) || !c.program.UsesMeta()
-	if part == route.MessageKey() {
-		isKept = !c.program.MaySetKey()
-	}
-
-	if part.Namespace != "payload" && isKept { // the payload decides the numbers of its parts
+	from := []route.KeyPart{part, route.WholePayload()} // the payload decides the numbers of its parts
+	if !c.maySet(part) {
 		return from, true
 	}
 
-	for _, attribute := range attributes.FindAllStringSubmatch(c.Code, -1) {
-		if isAssigned := attribute[2] != ""; !isAssigned {
-			from = append(from, route.KeyPart{Namespace: "metadata", Name: attributeTokens[attribute[1]]})
-		}
+	from = append(from, route.MessageKey(), route.KeyPart{Namespace: "metadata", Name: expr.TimeToken})
+	if c.program.UsesMeta() {
+		from = append(from, route.KeyPart{Namespace: "metadata"})
 	}
 
 	return from, true
 }
 
-var (
-	attributes      = regexp.MustCompile(`\.\s*(meta|time|key)\b((?:\["[^"]*"\])?\s*=[^=])?`)
-	attributeTokens = map[string]string{"key": expr.KeyToken, "time": expr.TimeToken, "meta": ""}
-)
+func (c *scriptConfig) maySet(part route.KeyPart) bool {
+	switch {
+	case part == route.MessageKey():
+		return c.program.MaySetKey()
+	case part.Namespace == "metadata":
+		return c.program.UsesMeta() && !isOwnMetadata(part.Name)
+	}
+
+	return part.Namespace == "payload"
+}
 
 func (c *scriptConfig) open(w worker) connectors.Middleware {
 	return &scripter{worker: w, config: c, out: message.NewBatch(), rows: scriptRows{scratch: message.NewBatch()}}

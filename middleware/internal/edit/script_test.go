@@ -139,13 +139,14 @@ func TestAnInterruptedScriptGivesNoVerdict(t *testing.T) {
 	}
 }
 
-func TestScriptTracesAKeyToAllThatItReads(t *testing.T) {
+func TestScriptTracesAKeyToAllThatItCanRead(t *testing.T) {
 	t.Parallel()
+	const kept = "{metadata ${message:key}} {payload }"
 	for line, want := range map[string]string{
-		`pass`:                       "[{metadata ${message:key}} {payload }]",
-		`msg.meta["a"] = "b"`:        "[{metadata ${message:key}} {payload }]",
-		`msg.key = str(msg.time)`:    "[{metadata ${message:key}} {payload } {metadata ${message:time}}]",
-		`msg.key = msg.meta["file"]`: "[{metadata ${message:key}} {payload } {metadata }]",
+		`pass`:                       "[" + kept + "]",
+		`msg.meta["a"] = "b"`:        "[" + kept + "]",
+		`msg.key = str(msg.time)`:    "[" + kept + " {metadata ${message:key}} {metadata ${message:time}}]",
+		`msg.key = msg.meta["file"]`: "[" + kept + " {metadata ${message:key}} {metadata ${message:time}} {metadata }]",
 	} {
 		spec, err := decode(scriptStep(line, "return msg"))
 		must(t, err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -77,7 +78,10 @@ func TestAScriptIsAVersionOfItsRouteAndNodesReadNoFile(t *testing.T) {
 		}
 	}
 
-	node, err := client.New(f.Addr("n1"), client.Access{TokenFile: fleettest.Write(t, dir, "token", fleettest.UserToken(t))})
+	token := fleettest.Write(t, dir, "token", fleettest.UserToken(t))
+	fleettest.Must(t, os.Chmod(token, 0o600))
+
+	node, err := client.New(f.Addr("n1"), client.Access{TokenFile: token})
 	fleettest.Must(t, err)
 	defer node.Close()
 
@@ -95,7 +99,10 @@ func TestAScriptIsAVersionOfItsRouteAndNodesReadNoFile(t *testing.T) {
 
 func TestARunawayScriptCostsOneRecordAndNoMoreMemory(t *testing.T) {
 	t.Parallel()
-	const partitions, memoryMiB = 8, 256
+	const (
+		partitions = 8
+		allowed    = message.DefaultBudget + 64<<20 // --memory doesn't include the program itself
+	)
 	dir := t.TempDir()
 	fleettest.Write(t, dir, "runaway.star", `def process(msg):
     text, items = "x", []
@@ -105,20 +112,20 @@ func TestARunawayScriptCostsOneRecordAndNoMoreMemory(t *testing.T) {
         elif msg.text == "text":
             text += text
         elif msg.text == "list":
-            items.append({"i": str(i) * 50})
+            items.append({"i": "x" * 1000})
 `)
 	routes := fleettest.Write(t, dir, "route.yaml", strings.ReplaceAll(`routes:
   r:
-    input: {file: {path: "DIR/*.txt", format: raw}, steps: [{script: {file: runaway.star}}]}
+    input: {file: {path: "DIR/in-*", format: raw}, steps: [{script: {file: runaway.star}}]}
     output: {file: {path: "DIR/out-${partition}", format: raw}, steps: [{dlq: {endpoint: {file: {path: "DIR/dead-${partition}"}}}}]}
 `, "DIR", dir))
 	for i := range partitions {
-		fleettest.Write(t, dir, fmt.Sprint(i, ".txt"), "good\nlist\ntext\n"+map[int]string{0: "loop\n"}[i]+"good\n")
+		fleettest.Write(t, dir, fmt.Sprint("in-", i), "good\nlist\ntext\n"+map[int]string{0: "loop\n"}[i]+"good\n")
 	}
 
 	node := harness.Start(t, harness.Spec{
 		Name: "mqbd", Path: filepath.Join(fleettest.Build(t, fleettest.Hooks), "mqbd"), Dir: dir, Env: []string{"HOME=" + dir, "GOMAXPROCS=8"},
-		Args: []string{"--listen", "127.0.0.1:0", "--routes", routes, "--memory", fmt.Sprint(memoryMiB, "MiB")},
+		Args: []string{"--listen", "127.0.0.1:0", "--routes", routes},
 	})
 	count := func(pattern, text string) (n int) {
 		paths, _ := filepath.Glob(filepath.Join(dir, pattern))
@@ -129,7 +136,7 @@ func TestARunawayScriptCostsOneRecordAndNoMoreMemory(t *testing.T) {
 		return n
 	}
 	harness.Eventually(t, 2*time.Minute, func() error {
-		if good, bad := count("out-*", "good\n"), count("dead-*", "runaway.star: line "); good != 2*partitions || bad != 2*partitions+1 {
+		if good, bad := count("out-*", "good\n"), count("dead-*", `"mqb.dlq.error":"script: runaway.star: line `); good != 2*partitions || bad != 2*partitions+1 {
 			return fmt.Errorf("%d good and %d bad records", good, bad)
 		}
 
@@ -137,7 +144,7 @@ func TestARunawayScriptCostsOneRecordAndNoMoreMemory(t *testing.T) {
 	})
 
 	peak, _ := strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s+(\d+)`).FindSubmatch(readFile(t, fmt.Sprintf("/proc/%d/status", node.Pid())))[1]))
-	if t.Logf("peak RSS: %d MiB", peak>>10); peak>>10 > memoryMiB {
+	if t.Logf("peak RSS: %d MiB", peak>>10); peak<<10 > allowed {
 		t.Errorf("the node needed %d MiB", peak>>10)
 	}
 }
