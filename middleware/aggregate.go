@@ -79,7 +79,7 @@ type AggregateConfig struct {
 	MaxKeys     int              `yaml:"max_keys" default:"1000000" min:"0" doc:"Maximum number of states in memory. The oldest are forgotten first. 0 means no limit."`
 	Time        string           `yaml:"time" doc:"The field with the time of a message, in seconds, in milliseconds or [as text](../routes.md#times). The default is the clock of the node."`
 	OnError     string           `yaml:"on_error" default:"drop" enum:"drop|fail|skip" doc:"If a message can't be counted. drop: skip the message, or send it to the dlq. fail: the route's on_error applies. skip: keep the message without the result."`
-	ExactSums   bool             `yaml:"exact_sums" default:"false" doc:"Show all digits of a sum even if its values look like floats."`
+	ExactSums   bool             `yaml:"exact_sums" default:"false" doc:"Show all digits of sum, min, max and last, even if the values look like floats."`
 	ReadOnly    bool             `yaml:"read_only" default:"false" doc:"Use the states of the store without changing them."`
 
 	entries []*AggregateEntry
@@ -125,8 +125,8 @@ func (*AggregateConfig) Summary() string {
 		"| `decayed_count(5m)`, `decayed_sum(f, 5m)` | A message's weight halves every 5 minutes |\n\n" +
 		"`sum`, `min`, `max` and `last` are exact to 38 significant digits. A longer value or sum is rounded half to even, with a warning in the log. " +
 		"The other functions use binary floats, which have about 15 digits.\n\n" +
-		"Values such as `0.30000000000000004` look like floats: they have more than 8 places, and none has more digits than a float. " +
-		"Their sum is stored exactly, but shown as the nearest float, unless you set `exact_sums`.\n\n" +
+		"Values such as `0.30000000000000004` look like floats: they have more than 8 places, and a float prints like each of them. " +
+		"If their result has more than 15 digits, it is stored exactly, but shown as a float, unless you set `exact_sums`.\n\n" +
 		"If an output keeps one row for each key, and a key comes from several partitions, set the output's `version` to a `count`. " +
 		"Otherwise an older result may be written last. See [the recipe](../../recipes/totals.md).\n\n" +
 		"For anything else, use an `expression`, for example `{sum: (state.sum ?? 0) + value}`.\n\n" +

@@ -124,8 +124,11 @@ type accumulator struct {
 	Squares  float64 `json:"s,omitempty"`
 	Total    float64 `json:"t,omitempty"`
 	Digits   string  `json:"d,omitempty"`
-	// HasLongTerm means that a value of a sum had more digits than a float, so the values aren't floats.
+	// HasLongTerm means that no float prints like one of the values, so they aren't floats.
 	HasLongTerm bool `json:"long,omitempty"`
+	// FloatSum is the sum as floats give it, from the first value with noise on. If floats cancel each other
+	// out, outputs know the rest for noise only by its many digits.
+	FloatSum *float64 `json:"f,omitempty"`
 }
 
 func (a *accumulator) exact() exactNumber { return exactNumber{float: a.Mean, digits: a.Digits} }
@@ -186,9 +189,16 @@ func (f *aggregateField) isExact() bool {
 // foldExact is fold for sum, min, max and last.
 func (f *aggregateField) foldExact(a *accumulator, value gjson.Result, x, elapsed float64) bool {
 	n, isRounded := exactNumberOf(value, x)
+	a.HasLongTerm = a.HasLongTerm || !n.mayBeFloat()
+
 	switch {
 	case f.function == "sum":
-		a.HasLongTerm = a.HasLongTerm || n.digits != ""
+		if a.FloatSum != nil {
+			a.FloatSum = new(*a.FloatSum + x) // copies of the state share the old one
+		} else if n.hasNoise() || a.exact().hasNoise() {
+			a.FloatSum = new(a.Mean + x)
+		}
+
 		sum, isSumRounded := a.exact().plus(n)
 		n, isRounded = sum, isRounded || isSumRounded
 	case a.Weight == 0: // the first value
@@ -252,15 +262,25 @@ func (f *aggregateField) result(a *accumulator) any {
 	return a.exact().result()
 }
 
-// fieldResult is the result of a field, but keeps a sum of floats a float. Its exact digits would be noise, and
+// fieldResult is the result of a field, but keeps that of floats a float. Its exact digits would be noise, and
 // whatever expects a float, such as an Avro double, would refuse them.
 func (m *aggregate) fieldResult(entry *AggregateEntry, f *aggregateField, a *accumulator) any {
-	if f.function == "sum" && !m.config.ExactSums && !a.HasLongTerm && a.exact().hasNoise() {
-		m.stage.warnings.warnOfFloats(m.log, entry, f.name)
-		return a.Mean
+	if !f.isExact() || m.config.ExactSums || a.HasLongTerm {
+		return f.result(a)
 	}
 
-	return f.result(a)
+	shown := a.exact()
+	if f.function == "sum" && a.FloatSum != nil {
+		shown = exactNumber{float: *a.FloatSum}
+	} else if shown.digits != "" && shown.hasNoise() {
+		shown.digits = ""
+	}
+
+	if shown != a.exact() {
+		m.stage.warnings.warnOfFloats(m.log, entry, f.name)
+	}
+
+	return shown.result()
 }
 
 // copyValues copies the aggregates of another state, without its positions.
@@ -308,7 +328,7 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 			m.stage.warnings.warnOfRounding(m.log, entry, f.name)
 		}
 
-		if !isFinite(a.Mean) || !isFinite(a.Squares) || !isFinite(a.Total) {
+		if !isFinite(a.Mean) || !isFinite(a.Squares) || !isFinite(a.Total) || a.FloatSum != nil && !isFinite(*a.FloatSum) {
 			return nil, fmt.Errorf("%s is too large to calculate with: the limit of sums and squares is about 1.8e308", f.path) // the state could never be stored
 		}
 

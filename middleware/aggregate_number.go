@@ -121,9 +121,26 @@ func (n exactNumber) compare(other exactNumber) int {
 	return n.decimal().Cmp(other.decimal())
 }
 
-// hasNoise reports whether a sum has more digits than a float, and more places than amounts have.
+// hasNoise reports whether a number has more digits than each float keeps, and more places than amounts have.
 func (n exactNumber) hasNoise() bool {
-	return n.digits != "" && n.decimal().Exponent() < -decimalPlaces
+	if n.digits == "" && math.Round(n.float*1e6)/1e6 == n.float { // most are small counts or amounts of money
+		return false
+	}
+
+	d := n.decimal()
+
+	return d.Exponent() < -decimalPlaces && len(significand(d)) > floatDigits
+}
+
+// mayBeFloat reports whether a program may have printed a float like this, as %.17g prints 19.99 as 19.989999999999998.
+func (n exactNumber) mayBeFloat() bool {
+	if n.digits == "" || !isFinite(n.float) {
+		return n.digits == ""
+	}
+
+	d := n.decimal()
+
+	return d.Equal(decimal.RequireFromString(strconv.FormatFloat(n.float, 'e', len(significand(d))-1, 64)))
 }
 
 // result returns the number for encoding/json.

@@ -123,21 +123,12 @@ const (
 	noiseGap = 6
 	// narrowGap is enough for a number so large that a double has no room for noiseGap.
 	narrowGap = 3
-	// printedDigits is the most that a double prints.
-	printedDigits = 17
-	// summedScale is the most digits after the point that the terms of a sum are taken to have, apart from noise.
-	summedScale = 6
 )
 
 // tolerateNoise is tolerate for a number with more than scale digits after the point, if these are the
 // noise of a binary float.
 func (c *Converter) tolerateNoise(text []byte, number decimal, scale int) bool {
-	return c.tolerance.mayRound && (number.isNoisyRemainder(scale) || c.isNoisyFloat(text, number, scale)) && c.tolerate()
-}
-
-// isNoisyFloat reports whether a number is a printed double that fits a scale, apart from its noise.
-func (c *Converter) isNoisyFloat(text []byte, number decimal, scale int) bool {
-	if len(number.digits) < noisyDigits {
+	if !c.tolerance.mayRound || len(number.digits) < noisyDigits {
 		return false
 	}
 
@@ -146,24 +137,7 @@ func (c *Converter) isNoisyFloat(text []byte, number decimal, scale int) bool {
 		return false
 	}
 
-	return number.hasGapAfter(scale) || c.isWidenedFloat(float, scale)
-}
-
-// isNoisyRemainder reports whether a short number may be the exact sum of noisy floats that cancel each other
-// out. For example, 0.30000000000000004 - 0.3 is 4e-17. Its leading zeros count as digits.
-func (d decimal) isNoisyRemainder(scale int) bool {
-	if d.point > 0 || len(d.digits) >= noisyDigits || d.fraction() > min(scale, summedScale)+printedDigits {
-		return false
-	}
-
-	first := d.point + scale
-	for i := first; i < d.point+noisyDigits-2; i++ { // the zero before the point is the first digit
-		if d.digitAt(i) != d.digitAt(first) {
-			return false
-		}
-	}
-
-	return d.fraction() >= noisyDigits-1 && d.hasGapAfter(scale)
+	return (number.hasGapAfter(scale) || c.isWidenedFloat(float, scale)) && c.tolerate()
 }
 
 // hasGapAfter reports whether zeros or nines separate the digits up to scale from the others.

@@ -51,13 +51,6 @@ func TestNegligibleDigitsAreRoundedOnlyByDefaultAndOutsideKeys(t *testing.T) {
 		{postgres, `5.551115123125783e-17`, money, "0.00"},
 		{postgres, `19.989999771118164`, money, "19.99"},
 		{postgres, `1998.9999999999998`, int32Column, "1999"},
-		{postgres, `4e-17`, money, "0.00"},
-		{postgres, `0.010000000002`, money, "0.01"},
-		{postgres, `0.010000002002`, money, "refused"},
-		{postgres, `1000.42000000000000004`, money, "refused"},
-		{postgres, `1.000000001234567891`, money, "refused"},
-		{postgres, `0.00000000001`, money, "refused"},
-		{postgres, `1e-30`, &column{Type: message.TypeDecimal, Size: 38, Scale: 18}, "refused"},
 		{postgres, `1.005`, money, "refused"},
 		{postgres, `1.0049999999999999`, money, "refused"},
 		{postgres, `0.000000001`, money, "refused"},
@@ -82,28 +75,6 @@ func TestNegligibleDigitsAreRoundedOnlyByDefaultAndOutsideKeys(t *testing.T) {
 		})
 		if allocations > 0 && e.want != "refused" {
 			t.Errorf("%s: %v allocations", e.raw, allocations)
-		}
-	}
-}
-
-func TestExactSumsOfComputedAmountsFit(t *testing.T) {
-	t.Parallel()
-	random, c := rand.New(rand.NewPCG(3, 4)), &Converter{Target: message.SystemPostgres}
-
-	for range 500 {
-		sum, cents, limit := new(big.Rat), int64(0), int64(math.Pow10(1+random.IntN(4)))
-		for range 40 {
-			price, discount, count := random.Int64N(limit), random.Int64N(limit), 1+random.Int64N(5)
-			amount := float64(float64(price)/100*float64(count)) - float64(discount*count)/100
-			term, _ := new(big.Rat).SetString(strconv.FormatFloat(amount, 'g', -1, 64))
-			sum.Add(sum, term)
-			cents += (price - discount) * count
-
-			nearest, _ := sum.Float64() // as aggregate shows it
-			got, _ := fitField(c, strconv.FormatFloat(nearest, 'g', -1, 64), money, Field{})
-			if stored, ok := new(big.Rat).SetString(got); !ok || stored.Cmp(big.NewRat(cents, 100)) != 0 {
-				t.Fatalf("%s, which is %d cents, became %s", strconv.FormatFloat(nearest, 'g', -1, 64), cents, got)
-			}
 		}
 	}
 }
