@@ -26,6 +26,18 @@ func TestACopyInAScriptKeepsTheTypeOfItsColumn(t *testing.T) {
 	}
 }
 
+func TestAScriptGetsDecimalColumnsAsNumbers(t *testing.T) {
+	t.Parallel()
+	b := batchOf(`{"a":"100","b":"19.50","nan":"NaN","code":"7"}`)
+	b.Describe(&message.Table{Columns: []message.Column{
+		{Name: "a", Type: message.TypeDecimal}, {Name: "b", Type: message.TypeDecimal}, {Name: "nan", Type: message.TypeDecimal}, {Name: "code", Type: message.TypeText},
+	}}, message.OpInsert)
+
+	step := scriptStep("r = msg.payload", `r["x"] = [r["a"] + r["b"], r["a"] > r["b"], r["b"], number(r["b"]), type(r["nan"]), r["code"] + "1"]`, "return msg")
+	equal(t, "payload", open(t, step).result(b), `{"a":"100","b":"19.50","nan":"NaN","code":"7","x":[119.50,true,"19.50",19.50,"string","71"]}`)
+	equal(t, "columns", len(b.Row(0).Table.Columns), 4)
+}
+
 func TestAScriptDoesNotMisreadPointsInAFileWithDecimalCommas(t *testing.T) {
 	t.Parallel()
 	table := &message.Table{Rest: &message.Column{Spelling: message.SpellingCell, Notation: &message.Notation{DecimalComma: true}}}

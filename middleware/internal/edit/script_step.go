@@ -79,6 +79,10 @@ func (s *scripter) load(b *message.Batch, i int) script.Message {
 	return script.Message{
 		Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime,
 		HasTypes: table != nil && len(table.Columns) > 0 || hasDecimalComma(table), HasDecimalComma: hasDecimalComma(table),
+		IsNumeric: func(name string) bool {
+			at := table.Index(name)
+			return at >= 0 && (table.Columns[at].Type == message.TypeDecimal || table.Columns[at].Type == message.TypeInt)
+		},
 	}
 }
 

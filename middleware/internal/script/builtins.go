@@ -181,7 +181,13 @@ func isNumeric(text string) bool {
 
 func toNumber(m *meter, v starlark.Value) (starlark.Value, error) {
 	switch v := v.(type) {
-	case starlark.Int, *number:
+	case starlark.Int:
+		return v, nil
+	case *number:
+		if v.isQuoted {
+			return numberOf(v.text), nil
+		}
+
 		return v, nil
 	case starlark.Bool:
 		return starlark.MakeInt(strings.Count(v.String(), "True")), nil

@@ -192,7 +192,7 @@ func (d *dict) valueAt(at int) (starlark.Value, error) {
 		}
 
 		if e.value = value; d.payloadOf != nil {
-			d.payloadOf.noteOrigin(e.id.text, value)
+			e.value = d.payloadOf.typedField(e.id.text, value)
 		}
 	}
 

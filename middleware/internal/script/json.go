@@ -145,7 +145,13 @@ func (e *encoder) value(v starlark.Value, source string, depth int) (isSame bool
 		if err = e.write(v.String()); err == nil {
 			e.text[start] += 'a' - 'A'
 		}
-	case starlark.Int, *number:
+	case starlark.Int:
+		err = e.write(v.String())
+	case *number:
+		if v.isQuoted {
+			return e.value(starlark.String(v.text), source, depth)
+		}
+
 		err = e.write(v.String())
 	case starlark.String:
 		if strings.HasPrefix(source, `"`) && strings.IndexByte(source, '\\') >= 0 {

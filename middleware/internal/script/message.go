@@ -24,6 +24,8 @@ type Message struct {
 	// HasTypes means that the fields of an input have types, which only their copies may keep.
 	// HasDecimalComma means that its texts spell numbers like 1.234,5.
 	HasTypes, HasDecimalComma bool
+	// IsNumeric reports whether a field of such an input is a number, even if the payload has it in quotes.
+	IsNumeric func(name string) bool
 	// Copies lists the fields of a result that are fields of such an input.
 	Copies []Copy
 }

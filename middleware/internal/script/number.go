@@ -31,6 +31,7 @@ type number struct {
 	text     string
 	value    decimal.Decimal
 	isParsed bool
+	isQuoted bool // the payload had it as a string, and gets it back like that
 }
 
 func (n *number) Type() string          { return "decimal" }

@@ -5,6 +5,8 @@ import (
 	"unsafe"
 
 	"go.starlark.net/starlark"
+
+	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
 // origins knows which field of the input a value is. It goes by identity, since an equal value that the script
@@ -45,11 +47,18 @@ func (m *message) originOf(name string) string {
 	return ""
 }
 
-// noteOrigin is called with each field of the payload when it is decoded.
-func (m *message) noteOrigin(name string, v starlark.Value) {
-	if id, ok := idOf(v); ok {
-		m.meter.origins[id] = m.originOf(name)
+// typedField notes the origin of a field that has been decoded, and makes a number of a decimal column's text.
+func (m *message) typedField(name string, v starlark.Value) starlark.Value {
+	from := m.originOf(name)
+	if text, ok := v.(starlark.String); ok && m.base.IsNumeric != nil && m.base.IsNumeric(from) && jsontext.IsNumber(bytesOf(string(text))) {
+		v = &number{text: string(text), isQuoted: true}
 	}
+
+	if id, ok := idOf(v); ok {
+		m.meter.origins[id] = from
+	}
+
+	return v
 }
 
 // copies returns the fields of a payload that are fields of the input.
