@@ -78,7 +78,14 @@ func (c *scriptConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
 		return from, true
 	}
 
-	from = append(from, route.MessageKey(), route.KeyPart{Namespace: "metadata", Name: expr.TimeToken})
+	if c.program.Reads("key") {
+		from = append(from, route.MessageKey())
+	}
+
+	if c.program.Reads("time") {
+		from = append(from, route.KeyPart{Namespace: "metadata", Name: expr.TimeToken})
+	}
+
 	if c.program.UsesMeta() {
 		from = append(from, route.KeyPart{Namespace: "metadata"})
 	}

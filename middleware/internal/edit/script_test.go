@@ -145,8 +145,9 @@ func TestScriptTracesAKeyToAllThatItCanRead(t *testing.T) {
 	for line, want := range map[string]string{
 		`pass`:                       "[" + kept + "]",
 		`msg.meta["a"] = "b"`:        "[" + kept + "]",
-		`msg.key = str(msg.time)`:    "[" + kept + " {metadata ${message:key}} {metadata ${message:time}}]",
-		`msg.key = msg.meta["file"]`: "[" + kept + " {metadata ${message:key}} {metadata ${message:time}} {metadata }]",
+		`msg.key = str(msg.time)`:    "[" + kept + " {metadata ${message:time}}]",
+		`msg.key += "a"`:             "[" + kept + " {metadata ${message:key}}]",
+		`msg.key = msg.meta["file"]`: "[" + kept + " {metadata }]",
 	} {
 		spec, err := decode(scriptStep(line, "return msg"))
 		must(t, err)

@@ -35,6 +35,7 @@ type rewriter struct {
 	// functions has the names of the definitions around the present node.
 	functions           []string
 	maySetKey, usesMeta bool
+	readFields          []string // of messages
 }
 
 func (r *rewriter) refuse(at syntax.Position, format string, args ...any) {
@@ -120,6 +121,7 @@ func (r *rewriter) assignment(s *syntax.AssignStmt) (before []syntax.Stmt) {
 	case *syntax.IndexExpr:
 		old = &syntax.IndexExpr{X: save("$target", &target.X), Lbrack: target.Lbrack, Y: save("$index", &target.Y), Rbrack: target.Rbrack}
 	case *syntax.DotExpr:
+		r.readFields = append(r.readFields, target.Name.Name)
 		old = &syntax.DotExpr{X: save("$target", &target.X), Dot: target.Dot, NamePos: target.NamePos, Name: target.Name}
 	default:
 		r.refuse(s.OpPos, "%s needs a variable or a field on its left", s.Op)
@@ -142,7 +144,8 @@ func (r *rewriter) target(e syntax.Expr) syntax.Expr {
 		replaceAll(e.List, r.target)
 	case *syntax.DotExpr:
 		r.maySetKey = r.maySetKey || e.Name.Name == "key"
-		return r.expression(e)
+		r.checkField(e)
+		e.X = r.expression(e.X)
 	case *syntax.Ident, *syntax.IndexExpr:
 		return r.expression(e)
 	default:
@@ -202,6 +205,7 @@ func (r *rewriter) expression(e syntax.Expr) syntax.Expr {
 		return r.hold(e.Lbrack, e)
 	case *syntax.DotExpr:
 		r.checkField(e)
+		r.readFields = append(r.readFields, e.Name.Name)
 		e.X = r.expression(e.X)
 	case *syntax.CallExpr:
 		return r.functionCall(e)

@@ -47,6 +47,7 @@ type Program struct {
 	limits              Limits
 	params              map[string]string
 	maySetKey, usesMeta bool
+	readFields          []string
 }
 
 // Compile checks a script and runs its top level. The script reads params as a dict of that name.
@@ -90,11 +91,17 @@ func Compile(source string, limits Limits, params map[string]string) (*Program, 
 		return nil, errors.New("the script needs a function with one parameter: write def process(msg):, and end it with return msg")
 	}
 
-	return &Program{process: process, limits: limits, params: params, maySetKey: rewriter.maySetKey, usesMeta: rewriter.usesMeta}, nil
+	return &Program{
+		process: process, limits: limits, params: params,
+		maySetKey: rewriter.maySetKey, usesMeta: rewriter.usesMeta, readFields: rewriter.readFields,
+	}, nil
 }
 
 // MaySetKey reports whether a result may have another key than its message.
 func (p *Program) MaySetKey() bool { return p.maySetKey }
+
+// Reads reports whether the script may read a field of a message, such as key or time.
+func (p *Program) Reads(field string) bool { return slices.Contains(p.readFields, field) }
 
 // UsesMeta reports whether the script reads or changes metadata.
 func (p *Program) UsesMeta() bool { return p.usesMeta }
