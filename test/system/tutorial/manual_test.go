@@ -59,6 +59,7 @@ func codeBlocks(page, language string) (blocks []string) {
 
 var (
 	variable   = regexp.MustCompile(`\$\{([A-Z][A-Z0-9_]*)\}`)
+	scriptFile = regexp.MustCompile(`\w+\.star\b`)
 	wholeRoute = regexp.MustCompile(`(?ms)^routes:|^input:.*^output:`)
 )
 
@@ -75,6 +76,10 @@ func TestEachRouteOfTheDocsIsValid(t *testing.T) {
 			validate := exec.CommandContext(t.Context(), mqbctl, "validate", "route.yaml")
 			validate.Dir, validate.Env = t.TempDir(), os.Environ()
 			fleettest.Write(t, validate.Dir, "route.yaml", block)
+			if file := scriptFile.FindString(block); file != "" {
+				fleettest.Write(t, validate.Dir, file, strings.Join(codeBlocks(text, "python"), "\n"))
+			}
+
 			for _, name := range variable.FindAllStringSubmatch(block, -1) {
 				validate.Env = append(validate.Env, name[1]+"=MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=") // also a key of 32 bytes
 			}
