@@ -47,6 +47,10 @@ func (a *attempt) loadAside(ctx context.Context, rt *runtime, run *pipeline.Conf
 			order.Entry = letter.EntryRead // its step may be gone, and no output needs the record
 		case rt.asideObstacle(order.Entry) != "":
 			continue
+		case !isOutdated:
+			order.PartDigest = 0 // the number is enough, and a step may change the part differently each time
+		case order.Part != 0 && order.PartDigest == 0: // another part may have its number now
+			continue
 		}
 
 		state.Orders = append(state.Orders, order)

@@ -38,6 +38,9 @@ type Order struct {
 	HasID bool `json:"has_id,omitempty"`
 	// Part is that of checkpoint.Verdict.
 	Part uint64 `json:"part,omitempty"`
+	// PartDigest recognizes a part in another Generation, whose steps may number the parts differently. It is 0 for
+	// a whole record, and in the orders of earlier releases.
+	PartDigest uint64 `json:"part_digest,omitempty"`
 
 	// Entry is the step that has refused the message for Reason, in this Generation of the route.
 	Entry      string `json:"entry"`

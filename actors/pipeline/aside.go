@@ -109,15 +109,16 @@ func (a *Aside) recognize(record seenRecord) {
 	for _, order := range a.orders {
 		isWaiting := !order.isSpent && order.readAs == aside.Unnumbered
 		isSame := order.Digest == record.digest && (order.Ordinal == record.ordinal || order.Ordinal == aside.Unnumbered)
-		if isWaiting && isSame && a.find(order.Entry, record.ordinal, order.Part) == nil {
+		isRival := func(o *asideOrder) bool { return o.Generation == order.Generation || o.PartDigest == order.PartDigest }
+		if isWaiting && isSame && a.find(order.Entry, record.ordinal, order.Part, isRival) == nil {
 			order.readAs, order.Until = record.ordinal, nil
 		}
 	}
 }
 
-func (a *Aside) find(entry string, ordinal int64, part uint64) *asideOrder {
+func (a *Aside) find(entry string, ordinal int64, part uint64, matches func(*asideOrder) bool) *asideOrder {
 	for _, order := range a.orders {
-		if order.readAs == ordinal && order.Part == part && order.Entry == entry && !order.isSpent {
+		if order.readAs == ordinal && order.Part == part && order.Entry == entry && !order.isSpent && matches(order) {
 			return order
 		}
 	}
@@ -167,7 +168,7 @@ func (a *Aside) takeUnreadable(ctx context.Context, claim *connectors.Claim, rec
 	defer a.mu.Unlock()
 
 	a.recognize(record)
-	order := a.find(letter.EntryRead, bad.Ordinal, 0)
+	order := a.find(letter.EntryRead, bad.Ordinal, 0, func(*asideOrder) bool { return true })
 	if order == nil {
 		return false, nil
 	}
@@ -194,7 +195,9 @@ func (r *refuser) setAside(ctx context.Context, step Entries, it *item) error {
 
 	for i := 0; i < it.batch.Len() && len(a.orders) > 0; i++ {
 		verdict := verdictOn(it.batch, i)
-		order := a.find(step.End, verdict.Ordinal, verdict.Part)
+		order := a.find(step.End, verdict.Ordinal, verdict.Part, func(o *asideOrder) bool {
+			return o.PartDigest == 0 || o.PartDigest == partDigest(it.batch, i)
+		})
 		if order == nil {
 			continue
 		}

@@ -39,6 +39,10 @@ func digestOf(payload, key, id []byte) uint64 {
 	return xxh3.HashSeed(id, xxh3.HashSeed(key, xxh3.Hash(payload)))
 }
 
+func partDigest(batch *message.Batch, i int) uint64 {
+	return digestOf(batch.Payload(i), batch.Key(i), nil)
+}
+
 // hasRoom needs a.mu.
 func (a *Aside) hasRoom() bool { return a.isAsked && len(a.seen) < maxSeen }
 
@@ -130,6 +134,11 @@ func (a *Aside) newBlocker(claim *connectors.Claim, seen seenRecord, dead deadLe
 	}
 
 	order.LetterID = fmt.Sprintf("%s/%d@%x", origin, dead.Part, seen.digest)
+	if dead.Part != 0 { // in another generation, another part may have the number, and must not replace this letter
+		order.LetterID += fmt.Sprint("/", claim.Generation)
+		order.PartDigest = partDigest(dead.record, 0)
+	}
+
 	record := newAsideRecord(claim, dead, order.LetterID)
 	order.Key = record.Letter().Key()
 
