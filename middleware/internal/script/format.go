@@ -143,7 +143,7 @@ func (m *meter) formatValue(v starlark.Value, precision, verb string) (string, e
 	case err != nil:
 		return "", err
 	case verb == "f":
-		places, _ := strconv.Atoi(cmp.Or(precision, "6"))
+		places, _ := strconv.ParseInt(cmp.Or(precision, "6"), 10, 32)
 		return value.StringFixed(int32(places)), nil
 	case !value.IsInteger():
 		return "", errors.New("needs a whole number (round it first)")

@@ -198,6 +198,7 @@ func (m *meter) measure(v starlark.Value, depth int) (size int, err error) {
 			_, value := v.FreeVar(i)
 			add(value)
 		}
+
 	case starlark.Iterable: // such as codepoints(), which prints its text
 		size += len(v.String())
 		err = cmp.Or(err, m.allocate(size, 1))
