@@ -154,7 +154,7 @@ func (m *meter) items(v starlark.Value) ([]starlark.Value, error) {
 	return items, m.allocate(1, itemBytes)
 }
 
-// measure returns about the size of a copy of v. A value that is there twice counts twice.
+// measure returns about the size of a copy of v. A value that occurs twice counts twice.
 func (m *meter) measure(v starlark.Value, depth int) (size int, err error) {
 	if depth > jsontext.MaxDepth {
 		return 0, errTooDeep

@@ -275,7 +275,7 @@ func (r *rewriter) checkField(e *syntax.DotExpr) {
 
 func (r *rewriter) binary(e *syntax.BinaryExpr) syntax.Expr {
 	r.checkTypeTest(e)
-	isRepeat := e.Op == syntax.STAR && isTextLiteral(e.X) // such as "0" * 3, which is no mistake
+	isRepeat := e.Op == syntax.STAR && isTextLiteral(e.X) // such as "0" * 3, which is not a mistake
 	e.X, e.Y = r.expression(e.X), r.expression(e.Y)
 
 	switch {

@@ -119,7 +119,7 @@ func paramsDict(m *meter, params map[string]string) (starlark.Value, error) {
 	return d, nil
 }
 
-// freeze measures each value first, since the library would follow a cycle of functions for ever.
+// freeze measures each value first, since the library would follow a cycle of functions forever.
 func freeze(m *meter, values starlark.StringDict) error {
 	for _, name := range values.Keys() {
 		if _, err := m.measure(values[name], 0); err != nil {
