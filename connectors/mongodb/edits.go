@@ -188,7 +188,7 @@ func (e *encoder) appendEdit(dst []byte, batch *message.Batch, i int, out *span)
 		}
 
 		if e.config.Version != "" {
-			if err := e.config.checkRecordVersion(dst[out.from:]); err != nil {
+			if err := e.config.checkRecordVersion(dst[out.from:], batch.Payload(i)); err != nil {
 				return dst, err
 			}
 		}

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -64,8 +66,11 @@ func versionedAction(plain action, change *changes.Edit) (action, error) {
 	return plain, nil
 }
 
-// checkRecordVersion refuses a document whose version is missing, or has no place in the order.
-func (c *Config) checkRecordVersion(doc bson.Raw) (err error) {
+// finerThanMillis matches a {"$date": …} that loses digits when it is stored.
+var finerThanMillis = regexp.MustCompile(`^\{[^}]*:\d\d\.\d{3}0*[1-9]`)
+
+// checkRecordVersion refuses a document whose version is missing, has been rounded, or has no place in the order.
+func (c *Config) checkRecordVersion(doc bson.Raw, payload []byte) (err error) {
 	field := c.Version
 
 	switch version := doc.Lookup(field); {
@@ -75,6 +80,8 @@ func (c *Config) checkRecordVersion(doc bson.Raw) (err error) {
 		err = fmt.Errorf(`version %q is a text, in which "9" comes after "10" (set value_types: native, with which the step cast can give it a type)`, field)
 	case version.Type == bson.TypeString:
 		err = fmt.Errorf(`version %q is a text, in which "9" comes after "10" (cast it to int, decimal or timestamptz in a step)`, field)
+	case version.Type == bson.TypeDateTime && finerThanMillis.Match(memberOf(payload, field)):
+		err = fmt.Errorf("version %q is finer than the milliseconds of a MongoDB date, and a version is never rounded (send it as a number, such as microseconds since 1970)", field)
 	case version.Type != bson.TypeDateTime && !isFiniteNumber(version):
 		err = fmt.Errorf("version %q is not a finite number or a date", field)
 	default:
@@ -82,6 +89,11 @@ func (c *Config) checkRecordVersion(doc bson.Raw) (err error) {
 	}
 
 	return cause.InField(field, err)
+}
+
+func memberOf(payload []byte, name string) []byte {
+	start, end := jsontext.FindMember(payload, name)
+	return payload[start:end]
 }
 
 func isFiniteNumber(value bson.RawValue) bool {

@@ -135,4 +135,8 @@ func TestAVersionIsNeverRounded(t *testing.T) {
 	table.Columns[1].Type = message.TypeDecimal
 	o := newTarget(t, false, "format: raw, key: id, version: v, on_inexact: round")
 	expectRefusals(t, o.write(changesOf(table, "insert 1 0."+strings.Repeat("9", 35)+" a")), "never rounded")
+
+	o = newTarget(t, false, "format: raw, key: id, version: at")
+	expectRefusals(t, o.write(batchOf(`{"id":1,"at":{"$date":"2026-04-03T10:05:00.123000Z"}}`, `{"id":2,"at":{"$date":"2026-04-03T10:05:00.123004Z"}}`)), "never rounded")
+	o.expect(`{"id":1,"at":{"$date":"2026-04-03T10:05:00.123Z"}}`, "_id")
 }
