@@ -12,8 +12,10 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -312,6 +314,10 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 		x, ok := numberOf(value)
 		if !ok && f.value != nil {
 			return nil, fmt.Errorf("%s is missing or not a number", f.path)
+		}
+
+		if jsonfield.HasDecimalComma(b.Row(i).Table) && convert.MayGroupThousands([]byte(value.Str), '.') {
+			m.stage.warnings.warnOfPoint(m.log, f.path)
 		}
 
 		a := s.Fields[f.name]

@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -144,6 +145,27 @@ func TestGeneratedSumsAgreeWithFractions(t *testing.T) {
 					t.Fatalf("seed %d: %s of %v is %s, want %s\n%s", seed, name, values[:i+1], text, exact.FloatString(places), logged)
 				}
 			}
+		}
+	}
+}
+
+func TestAPointThatMaySeparateThousandsIsWarnedAbout(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		cell                      string
+		hasDecimalComma, isWarned bool
+	}{{`"1.250"`, true, true}, {`"1.250"`, false, false}, {`"1250"`, true, false}, {`1.250`, true, false}} {
+		var log bytes.Buffer
+		stage := stageOf(t, `aggregate: {store: "memory://`+rand.Text()+`", key: all, into: s, fields: {s: sum(x)}}`, "stop")
+		m, err := stage.Open(t.Context(), connectors.Claim{Log: slog.New(slog.NewTextHandler(&log, nil))})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		b := records(0, `{"x":`+c.cell+`}`)
+		b.Describe(&message.Table{Rest: &message.Column{Spelling: message.SpellingCell, Notation: &message.Notation{DecimalComma: c.hasDecimalComma}}}, message.OpInsert)
+		if err := m.Process(t.Context(), b); err != nil || strings.Contains(log.String(), "separates thousands") != c.isWarned {
+			t.Errorf("%v gave %v, and the log %s", c, err, &log)
 		}
 	}
 }

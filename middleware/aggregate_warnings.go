@@ -12,7 +12,7 @@ import (
 
 // aggregateWarnings gives each warning of an aggregate once on a node.
 type aggregateWarnings struct {
-	rounding, floats, secondPartition sync.Once
+	rounding, floats, point, secondPartition sync.Once
 }
 
 func (w *aggregateWarnings) warnOfRounding(log *slog.Logger, entry *AggregateEntry, field string) {
@@ -24,6 +24,14 @@ func (w *aggregateWarnings) warnOfRounding(log *slog.Logger, entry *AggregateEnt
 func (w *aggregateWarnings) warnOfFloats(log *slog.Logger, entry *AggregateEntry, field string) {
 	w.floats.Do(func() {
 		log.Warn(fmt.Sprintf("aggregate: %s.%s is shown as a float, since its values look like floats (for all its digits, set exact_sums: true)", entry.Into, field))
+	})
+}
+
+// warnOfPoint only warns, since an earlier step may have made that point of a decimal comma.
+func (w *aggregateWarnings) warnOfPoint(log *slog.Logger, field string) {
+	w.point.Do(func() {
+		log.Warn(fmt.Sprintf("aggregate: %s has a text such as 1.250, which counts as 1.25 despite csv.decimal_comma "+
+			"(if the point separates thousands, remove it with the step replace)", field), logging.Surprise)
 	})
 }
 

@@ -10,11 +10,12 @@ import (
 	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/script"
 )
 
 // scriptRows describes the results of a script. A column keeps its type if its value is the same, and so does its copy.
-// There is no key, since any record may become several, and no old value, since it may show what the script hides.
+// Results have no key, since any record may become several, and no old values, since these may show what the script hides.
 type scriptRows struct {
 	tables            map[resultTable]*message.Table
 	scratch           *message.Batch
@@ -86,13 +87,9 @@ func (r *scriptRows) tableOf(input, unchanged *message.Table, copies []script.Co
 	return table
 }
 
-func hasDecimalComma(table *message.Table) bool {
-	return table != nil && table.Rest != nil && table.Rest.Notation != nil && table.Rest.Notation.DecimalComma
-}
-
 // checkPoints refuses a text such as 1.125 that a script has made for a file with decimal commas. An output would read it as 1125.
 func checkPoints(b *message.Batch, i int, result script.Message) error {
-	if !hasDecimalComma(b.Row(i).Table) || bytes.Equal(result.Payload, b.Payload(i)) {
+	if !jsonfield.HasDecimalComma(b.Row(i).Table) || bytes.Equal(result.Payload, b.Payload(i)) {
 		return nil
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/script"
 	"github.com/mqbridge/mqb/route"
 )
@@ -75,10 +76,11 @@ func (s *scripter) load(b *message.Batch, i int) script.Message {
 
 	millis, hasTime := b.Time(i)
 	table := b.Row(i).Table
+	hasDecimalComma := jsonfield.HasDecimalComma(table)
 
 	return script.Message{
 		Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime,
-		HasTypes: table != nil && len(table.Columns) > 0 || hasDecimalComma(table), HasDecimalComma: hasDecimalComma(table),
+		HasTypes: table != nil && len(table.Columns) > 0 || hasDecimalComma, HasDecimalComma: hasDecimalComma,
 		IsNumeric: func(name string) bool {
 			at := table.Index(name)
 			return at >= 0 && (table.Columns[at].Type == message.TypeDecimal || table.Columns[at].Type == message.TypeInt)
