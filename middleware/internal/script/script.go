@@ -28,12 +28,6 @@ type Limits struct {
 	Bytes int64
 }
 
-// The limits of a script that names none.
-const (
-	DefaultSteps = 10_000_000
-	DefaultBytes = 16 << 20
-)
-
 // entryName is the function that gets each message.
 const entryName = "process"
 

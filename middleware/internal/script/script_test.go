@@ -13,7 +13,8 @@ import (
 	"github.com/mqbridge/mqb/internal/jsontext"
 )
 
-var defaults = Limits{Steps: DefaultSteps, Bytes: DefaultBytes}
+// defaults are those of the step.
+var defaults = Limits{Steps: 10_000_000, Bytes: 16 << 20}
 
 // body returns a script whose function has these lines, and r as the payload.
 func body(lines string) string {

@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// The kinds of types. Each can stand before a name that has several meanings.
+// The kinds of types. Each can come before a name that has several meanings.
 const step, input, output = "step", "input", "output"
 
 // topic is a page, or a part of one.
