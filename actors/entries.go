@@ -1,14 +1,15 @@
 package actors
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/codestep"
 	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -27,6 +28,8 @@ type replayEntry struct {
 	branch *branchRuntime
 	// passed is the number of stages before the step, in the branch or in the runtime.
 	passed int
+	// script is nil unless the step runs code.
+	script codestep.Config
 }
 
 // nameEntries names all steps of the route.
@@ -52,7 +55,26 @@ func (rt *runtime) nameEntries() {
 		names.End = rt.entries[first].name
 	}
 
+	names.Peers = map[string]string{}
+	for _, entry := range rt.entries {
+		names.Peers[entry.name] = rt.peersOf(entry.name).Encode()
+	}
+
+	rt.output.walk(func(b *branchRuntime) { b.entries.Peers = names.Peers })
 	rt.deadLetters.entries = names
+}
+
+// peersOf returns the scripts that are numbered together with an entry. Steps of other types have no names
+// by which a letter could find them.
+func (rt *runtime) peersOf(name string) (peers steppath.Peers) {
+	first, _ := steppath.SplitEntry(name)
+	for _, entry := range rt.entries {
+		if own, _ := steppath.SplitEntry(entry.name); own == first && entry.script != nil {
+			peers = append(peers, entry.script.CodeName())
+		}
+	}
+
+	return peers
 }
 
 func (rt *runtime) nameBranch(b *branchRuntime, depth int) {
@@ -78,11 +100,12 @@ func (rt *runtime) addStageEntry(part string, stage connectors.Stage, entry repl
 	name := part + ":blank_lines"
 	if listed, ok := stage.(listedStage); ok {
 		name = part + ":" + listed.middleware.Type
+		entry.script, _ = listed.middleware.Config.(codestep.Config)
 	}
 
 	entry.name = name
 	for n := 2; rt.findEntry(entry.name) != nil; n++ {
-		entry.name = fmt.Sprint(name, "#", n)
+		entry.name = steppath.JoinEntry(name, n-1)
 	}
 
 	rt.entries = append(rt.entries, entry)

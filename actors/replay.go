@@ -14,6 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -185,7 +186,8 @@ func (r *Replayer) pickLetters(ctx context.Context, req ReplayRequest, wanted ma
 
 // entryOf returns the step at which a letter enters, or why it can't.
 func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) {
-	name = cmp.Or(at, l.Entry())
+	refusedAt, isKnown := r.rt.peersOf(l.Entry()).Follow(l.Entry(), l.Metadata[steppath.MetaPeers])
+	name = cmp.Or(at, refusedAt)
 	isRaw := name == letter.EntryRead
 	switch {
 	case name == "" && (len(r.rt.entries) > 2 || r.rt.output != nil):
@@ -209,5 +211,9 @@ func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) 
 		return "", fmt.Sprintf("the route has no step %.100q (%s)", name, r.entryHint())
 	}
 
-	return name, cmp.Or(r.rt.from(entry).replayObstacle(), r.rt.repeatObstacle(entry, l.Entry()))
+	if !isKnown && at == "" {
+		return "", fmt.Sprintf("the scripts have changed since %.100q refused the letter, so that may be another script now (%s)", name, r.entryHint())
+	}
+
+	return name, cmp.Or(r.rt.from(entry).replayObstacle(), r.rt.repeatObstacle(entry, refusedAt))
 }

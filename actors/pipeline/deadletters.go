@@ -67,6 +67,7 @@ type deadLetter struct {
 	place              string
 	cause              string
 	entry              string // the step that refused it, see Entries
+	peers              string // see Entries
 	idSuffix           string
 	// needsVerdict: another run might accept the record, so the decision is committed
 	// before the letter is written.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
+	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -16,6 +17,8 @@ type Entries struct {
 	Middlewares []string
 	// End names the step after them: the write, the choice of a switch, or a request.
 	End string
+	// Peers has the value of steppath.MetaPeers for each name, or "".
+	Peers map[string]string
 	// IDSuffix ends the ids of the letters. It keeps them apart from those that other branches make of
 	// the same record.
 	IDSuffix string
@@ -81,6 +84,10 @@ func (d *DeadLetters) buildMessages(claim *connectors.Claim, letters []deadLette
 		}
 
 		batch.PutMeta(at, letter.MetaEntry, []byte(dead.entry))
+		if dead.peers != "" {
+			batch.PutMeta(at, steppath.MetaPeers, []byte(dead.peers))
+		}
+
 		if details := d.describer.Describe(dead.record, 0); details != nil {
 			batch.PutMeta(at, letter.MetaDetails, details)
 		}

@@ -304,7 +304,7 @@ func (r *refuser) countLetter(letter *deadLetter) {
 
 func (r *refuser) newLetter(batch *message.Batch, i int, reason string) deadLetter {
 	letter := deadLetter{Verdict: verdictOn(batch, i), place: r.letterPlace(batch.Msg(i).Ordinal), cause: reason, entry: r.entries.End,
-		idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
+		peers: r.entries.Peers[r.entries.End], idSuffix: r.entries.IDSuffix, record: message.NewBatch()}
 	letter.record.AppendFrom(batch, i)
 	return letter
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 )
 
@@ -26,4 +27,52 @@ func TestAPartDoesNotInheritTheOrderOfAnotherOne(t *testing.T) {
 	r.awaitRow("a", 5)
 	r.wantRows("a", "1,4,5")
 	wantResult(t, node.dlq("operate", "list", "r"), 0, "\n2 dead letters")
+}
+
+func TestALetterFindsItsScriptOrIsHeld(t *testing.T) {
+	t.Parallel()
+	lines := map[string]string{
+		"tax": "return {'n': msg.payload['n'] * 2}", "check": "fail('no')", "fixed": "return msg", "new": "return {'n': msg.payload['n'] + 100}",
+	}
+
+	// scripts takes names of lines. A script has that name, unless it begins with a minus.
+	scripts := func(names string) (steps string) {
+		for name := range strings.FieldsSeq(names) {
+			settings := `code: "def process(msg): ` + lines[strings.TrimPrefix(name, "-")] + `"`
+			if name[0] != '-' {
+				settings += ", name: " + strings.Replace(name, "fixed", "check", 1)
+			}
+
+			steps = "{script: {" + settings + "}}, " + steps // the middlewares of an input run from last to first
+		}
+
+		return steps
+	}
+
+	for _, c := range []struct{ name, before, after, rows string }{
+		{"edited", "-tax -check", "-tax -fixed", "6"},
+		{"one added before", "tax check", "new tax fixed", "6"},
+		{"one removed before", "tax check", "fixed new", "106"},
+		{"one without a name added", "-tax -check", "-new -tax -fixed", ""},
+		{"a passed one moved after", "tax check", "fixed tax", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			r := newMendedRoute(t, `{"n":3}`+"\n")
+			r.refuse("a", "false", "no")
+			r.define(scripts(c.before), toColumns("a")+", middlewares: ["+dlqTo(letterFile)+"]")
+			r.run()
+			r.wantLetters(`input:script#2 {"n":6}`)
+
+			r.define(scripts(c.after), toColumns("a")+", middlewares: ["+dlqTo(letterFile)+"]")
+			if c.rows == "" {
+				r.dlq(1, "may be another script now", "replay")
+				r.wantLetters(`input:script#2 {"n":6}`)
+			} else {
+				r.dlq(0, "", "replay")
+			}
+
+			r.wantRows("a", c.rows)
+		})
+	}
 }

@@ -19,7 +19,10 @@ import (
 
 // Config is the config of such a step. It has the keys below, and its short form is CodeKey. Nobody can tell what
 // it does to a record, but it never moves a message to another record.
-type Config interface{ RunsCode() }
+type Config interface {
+	// CodeName returns the value of NameKey, which may be "".
+	CodeName() string
+}
 
 // The decoder replaces FileKey by CodeKey and NameKey. ParamsKey takes variables and secrets, which code doesn't.
 const CodeKey, FileKey, NameKey, ParamsKey = "code", "file", "name", "params"

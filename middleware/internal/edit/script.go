@@ -15,7 +15,7 @@ import (
 type scriptConfig struct {
 	Code     string            `yaml:"code" template:"literal" doc:"The script. Variables such as ${NAME} are not replaced in it: use params."`
 	File     string            `yaml:"file" names:"nothing" doc:"A file with the script, in place of code. The path begins at the folder of the route file. Its text is stored with the route, so nodes don't need the file."`
-	Name     string            `yaml:"name" doc:"What errors call the script. The default is the path in file."`
+	Name     string            `yaml:"name" doc:"What errors and dead letters call the script. The default is the path in file."`
 	Params   map[string]string `yaml:"params" doc:"Texts that the script reads from the dict params. They may have variables and references to secrets. A value is hidden if its name has a word such as key, secret, token or password."`
 	MaxSteps int64             `yaml:"max_steps" default:"10000000" min:"1" doc:"A record is bad if the script takes more steps for it."`
 	MaxBytes route.Bytes       `yaml:"max_bytes" default:"16MiB" min:"1KiB" max:"1GiB" doc:"A record is bad if the script needs more memory for it."`
@@ -29,8 +29,8 @@ func (*scriptConfig) Summary() string {
 		"See [scripts](../../guides/scripts.md)."
 }
 
-// RunsCode implements codestep.Config. The decoder has replaced the file by its text.
-func (*scriptConfig) RunsCode() {}
+// CodeName implements codestep.Config. The decoder has replaced the file by its text and its name.
+func (c *scriptConfig) CodeName() string { return c.Name }
 
 func (c *scriptConfig) FromScalar(text string) error {
 	c.Code = text
