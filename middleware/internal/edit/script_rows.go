@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/convert"
@@ -17,18 +16,18 @@ import (
 // scriptRows describes the results of a script. A column keeps its type if its value is the same, and so does its copy.
 // Results have no key, since any record may become several, and no old values, since these may show what the script hides.
 type scriptRows struct {
-	tables            map[resultTable]*message.Table
-	scratch           *message.Batch
-	original, renamed []byte
+	tables          map[resultTable]*message.Table
+	scratch         *message.Batch
+	original, moved []byte
 }
 
 type resultTable struct {
-	unchanged *message.Table
-	renamed   string
+	input, unchanged *message.Table
+	moved            string // has addresses of columns, which input keeps alive
 }
 
 // describe describes the last message of out, which the script has made of message i.
-func (r *scriptRows) describe(out, b *message.Batch, i int, copies []script.Copy) {
+func (r *scriptRows) describe(out, b *message.Batch, i int, typed []script.TypedField) {
 	row, last := b.Row(i), out.Len()-1
 	if row.Table == nil {
 		out.Describe(nil, row.Op)
@@ -39,7 +38,7 @@ func (r *scriptRows) describe(out, b *message.Batch, i int, copies []script.Copy
 	r.scratch.Append(nil, 0, 0)
 	r.scratch.SetRow(0, row)
 	r.scratch.DescribeEdit(0, b.Payload(i), out.Payload(last))
-	table := r.tableOf(row.Table, r.scratch.Row(0).Table, copies)
+	table := r.tableOf(row.Table, r.scratch.Row(0).Table, typed)
 	r.scratch.Redescribe(table)
 
 	if row.Op == message.OpUpdate {
@@ -53,27 +52,25 @@ func (r *scriptRows) describe(out, b *message.Batch, i int, copies []script.Copy
 	out.SetRow(last, r.scratch.Row(0))
 }
 
-// tableOf returns the unchanged columns of the input, and those that have got another name.
-func (r *scriptRows) tableOf(input, unchanged *message.Table, copies []script.Copy) *message.Table {
-	isRenamed := func(c script.Copy) bool {
-		return c.Name != c.From && input.Index(c.From) >= 0 && unchanged.Index(c.Name) < 0
-	}
-	r.renamed = r.renamed[:0]
-	for _, c := range copies {
-		if isRenamed(c) {
-			r.renamed = strconv.AppendQuote(strconv.AppendQuote(r.renamed, c.Name), c.From)
+// tableOf returns the unchanged columns of the input, and those whose values have moved to another field.
+func (r *scriptRows) tableOf(input, unchanged *message.Table, typed []script.TypedField) *message.Table {
+	isMoved := func(f script.TypedField) bool { return f.Column != input.Rest && unchanged.Index(f.Name) < 0 }
+	r.moved = r.moved[:0]
+	for _, field := range typed {
+		if isMoved(field) {
+			r.moved = fmt.Appendf(r.moved, "%q%p", field.Name, field.Column)
 		}
 	}
 
-	if known := r.tables[resultTable{unchanged, view(r.renamed)}]; known != nil {
+	if known := r.tables[resultTable{input, unchanged, view(r.moved)}]; known != nil {
 		return known
 	}
 
 	columns := slices.Clone(unchanged.Columns)
-	for _, c := range copies {
-		if isRenamed(c) {
-			columns = append(columns, input.Columns[input.Index(c.From)])
-			columns[len(columns)-1].Name = strings.Clone(c.Name)
+	for _, field := range typed {
+		if isMoved(field) {
+			columns = append(columns, *field.Column)
+			columns[len(columns)-1].Name = strings.Clone(field.Name)
 		}
 	}
 
@@ -82,7 +79,7 @@ func (r *scriptRows) tableOf(input, unchanged *message.Table, copies []script.Co
 	}
 
 	table := input.WithColumns(columns, nil)
-	r.tables[resultTable{unchanged, string(r.renamed)}] = table
+	r.tables[resultTable{input, unchanged, string(r.moved)}] = table
 
 	return table
 }
@@ -99,7 +96,7 @@ func checkPoints(b *message.Batch, i int, result script.Message) error {
 		}
 
 		name := string(jsontext.AppendUnescaped(nil, members.Name))
-		if !slices.ContainsFunc(result.Copies, func(c script.Copy) bool { return c.Name == name }) {
+		if !slices.ContainsFunc(result.Typed, func(f script.TypedField) bool { return f.Name == name }) {
 			return fmt.Errorf("field %q: the point in the text %s would separate thousands, as csv.decimal_comma says (return a number, with number())", name, members.Value)
 		}
 	}

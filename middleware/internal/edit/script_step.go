@@ -11,7 +11,6 @@ import (
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
-	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/script"
 	"github.com/mqbridge/mqb/route"
 )
@@ -75,17 +74,8 @@ func (s *scripter) load(b *message.Batch, i int) script.Message {
 	}
 
 	millis, hasTime := b.Time(i)
-	table := b.Row(i).Table
-	hasDecimalComma := jsonfield.HasDecimalComma(table)
 
-	return script.Message{
-		Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime,
-		HasTypes: table != nil && len(table.Columns) > 0 || hasDecimalComma, HasDecimalComma: hasDecimalComma,
-		IsNumeric: func(name string) bool {
-			at := table.Index(name)
-			return at >= 0 && (table.Columns[at].Type == message.TypeDecimal || table.Columns[at].Type == message.TypeInt)
-		},
-	}
+	return script.Message{Payload: b.Payload(i), Key: b.Key(i), Meta: s.meta, Time: millis, HasTime: hasTime, Table: b.Row(i).Table}
 }
 
 func (s *scripter) addResults(b *message.Batch, i int, results []script.Message) error {
@@ -106,7 +96,7 @@ func (s *scripter) addResults(b *message.Batch, i int, results []script.Message)
 		s.out.Add(start, len(s.out.Arena)-start, source.Ordinal, source.Next)
 		s.out.SetKey(result.Key)
 		s.out.CopyTime(b, i)
-		s.rows.describe(s.out, b, i, result.Copies)
+		s.rows.describe(s.out, b, i, result.Typed)
 
 		if err := cmp.Or(checkPoints(b, i, result), s.addMetadata(b, i, result.Meta, index, len(results) > 1)); err != nil {
 			return err

@@ -192,8 +192,8 @@ func toNumber(m *meter, v starlark.Value) (starlark.Value, error) {
 	case starlark.Bool:
 		return starlark.MakeInt(strings.Count(v.String(), "True")), nil
 	case starlark.String:
-		if m.hasDecimalComma && strings.ContainsAny(string(v), ".,") && m.origins.of(v) != "" {
-			return nil, fmt.Errorf(`%q is from a file with decimal commas (convert it with .replace(".", "").replace(",", ".") first)`, shorten(string(v), 40))
+		if err := m.checkCell(v); err != nil {
+			return nil, err
 		}
 
 		if !isNumeric(string(v)) {
@@ -242,6 +242,10 @@ func fromJSON(m *meter, v starlark.Value) (starlark.Value, error) {
 	text, ok := v.(starlark.String)
 	if !ok {
 		return nil, wrongType("a text", v)
+	}
+
+	if err := m.checkCell(v); err != nil {
+		return nil, err
 	}
 
 	value, err := m.parse(string(text))

@@ -187,13 +187,15 @@ func (d *dict) valueAt(at int) (starlark.Value, error) {
 	e := &d.entries[at]
 	if e.value == nil {
 		value, err := d.meter.decode(e.sourceValue)
+		if err == nil && d.payloadOf != nil {
+			value, err = d.meter.withType(value, e.sourceValue, d.payloadOf.columnOf(e.id.text))
+		}
+
 		if err != nil {
 			return nil, err
 		}
 
-		if e.value = value; d.payloadOf != nil {
-			e.value = d.payloadOf.typedField(e.id.text, value)
-		}
+		e.value = value
 	}
 
 	return e.value, nil

@@ -74,9 +74,17 @@ func dateMethods() map[string]function {
 }
 
 func ofLibrary(name string, call expr.Call) function {
+	readsNumericText := slices.Contains([]string{"abs", "ceil", "floor", "round", "trunc"}, name)
+
 	return func(m *meter, args starlark.Tuple, kwargs []starlark.Tuple) (starlark.Value, error) {
 		if err := cmp.Or(checkArguments(args, kwargs, 0, len(args)), m.admit(name, args)); err != nil {
 			return nil, err
+		}
+
+		if readsNumericText && len(args) > 0 {
+			if err := m.checkCell(args[0]); err != nil {
+				return nil, err
+			}
 		}
 
 		arguments, err := toExpression(args)

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"go.starlark.net/starlark"
+
+	mqb "github.com/mqbridge/mqb/message"
 )
 
 // Field is an item of metadata.
@@ -21,17 +23,17 @@ type Message struct {
 	Time    int64
 	HasTime bool
 
-	// HasTypes means that the fields of an input have types, which only their copies may keep.
-	// HasDecimalComma means that its texts spell numbers like 1.234,5.
-	HasTypes, HasDecimalComma bool
-	// IsNumeric reports whether a field of such an input is a number, even if the payload has it in quotes.
-	IsNumeric func(name string) bool
-	// Copies lists the fields of a result that are fields of such an input.
-	Copies []Copy
+	// Table describes the fields of an input. It may be nil.
+	Table *mqb.Table
+	// Typed lists the fields of a result whose columns are known, since the script has only moved their values.
+	Typed []TypedField
 }
 
-// Copy is a field Name with the value of the input's field From.
-type Copy struct{ Name, From string }
+// TypedField is a field with the column that its value has had. That may be inside another one, or have another name.
+type TypedField struct {
+	Name   string
+	Column *mqb.Column
+}
 
 // messageFields are the names that may follow a dot without a call.
 var messageFields = []string{"key", "meta", "payload", "text", "time"}
@@ -63,7 +65,7 @@ func (m *message) Attr(name string) (_ starlark.Value, err error) {
 				return nil, fmt.Errorf("the payload %w", adviseText(err))
 			}
 
-			if fields, ok := m.payload.(*dict); ok && m.base.HasTypes {
+			if fields, ok := m.payload.(*dict); ok && m.meter.origins != nil {
 				fields.payloadOf = &message{meter: m.meter, base: m.base, isInput: m.isInput}
 			}
 		}
@@ -113,7 +115,7 @@ func (m *message) SetField(name string, value starlark.Value) error {
 			return fmt.Errorf("msg.text %w (set msg.payload instead)", wrongType("a text", value))
 		}
 
-		m.payload, m.base.Payload, m.base.Copies, m.isInput = nil, bytesOf(string(text)), nil, false
+		m.payload, m.base.Payload, m.base.Typed, m.isInput = nil, bytesOf(string(text)), nil, false
 	case "key":
 		if m.base.Key = nil; value != starlark.None {
 			text, err := scalarText(value)
@@ -179,7 +181,7 @@ func (m *message) result() (Message, error) {
 	}
 
 	if m.payload != nil {
-		result.Copies, err = m.meter.copies(m.payload)
+		result.Typed, err = m.typedFields()
 	}
 
 	if result.Payload = bytesOf(text); m.meta != nil && err == nil {

@@ -43,9 +43,7 @@ type meter struct {
 	// returnLine is that of the last return of process.
 	returnLine int32
 
-	// These follow the Message that the script has got.
-	origins         origins
-	hasDecimalComma bool
+	origins origins // nil unless the input has types
 }
 
 func newMeter(limits Limits) *meter {

@@ -35,7 +35,7 @@ func (r *Runner) Run(ctx context.Context, in Message) ([]Message, error) {
 	r.reset()
 	r.meter.begin(ctx)
 
-	if r.meter.origins, r.meter.hasDecimalComma = nil, in.HasDecimalComma; in.HasTypes {
+	if r.meter.origins = nil; hasTypes(in.Table) {
 		r.meter.origins = origins{}
 	}
 
