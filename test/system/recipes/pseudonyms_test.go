@@ -25,7 +25,7 @@ func TestPseudonymsReplaceEachAddress(t *testing.T) {
 	ticket := func(id int, address func(string) string) string {
 		own := fmt.Sprintf("Ann%d@example.com", id)
 		return fmt.Sprintf(`{"id":%d,"fee":1.50,"from":"%s","subject":null,"body":"Write to <%s>.\nOr  %s,%s. @home"}`,
-			id, address(own), address(strings.ToUpper(own)), address("jörg@b.example"), address("c+d@mail.example.org"))
+			id, address(own), address(strings.ToUpper(own)), address("o'jo\u0308rg@b.example"), address("c+d@mail.example.org"))
 	}
 	pseudonym := func(address string) string {
 		mac := hmac.New(sha256.New, []byte(key))
