@@ -55,6 +55,8 @@ func TestALetterFindsItsScriptOrIsHeld(t *testing.T) {
 		{"one removed before", "tax check", "fixed new", "106"},
 		{"one without a name added", "-tax -check", "-new -tax -fixed", ""},
 		{"a passed one moved after", "tax check", "fixed tax", ""},
+		{"a later one moved before", "tax check new", "tax new fixed", ""},
+		{"two without names swapped", "-tax -check", "-fixed -tax", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -20,7 +20,7 @@ import (
 // Config is the config of such a step. It has the keys below, and its short form is CodeKey. Nobody can tell what
 // it does to a record, but it never moves a message to another record.
 type Config interface {
-	// CodeName returns the value of NameKey, which may be "".
+	// CodeName returns the value of NameKey, or else a checksum of the code.
 	CodeName() string
 }
 

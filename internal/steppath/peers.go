@@ -10,7 +10,7 @@ import (
 // MetaPeers is the metadata of a dead letter that has the Peers of the script that refused it.
 const MetaPeers = "mqb.dlq.peers"
 
-// Peers has the names of the scripts in one part of a route, in running order. A name may be "".
+// Peers has the names of the scripts in one part of a route, in running order.
 type Peers []string
 
 // SplitEntry turns "input:script#2" into "input:script" and the index 1.
@@ -32,10 +32,9 @@ func JoinEntry(first string, index int) string {
 	return first + "#" + strconv.Itoa(index+1)
 }
 
-// Encode returns the value of MetaPeers. A single script without a name needs none: its letters have
-// passed no script, so starting at the first one repeats nothing.
+// Encode returns the value of MetaPeers, or "" if there are no scripts.
 func (p Peers) Encode() string {
-	if len(p) == 0 || slices.Equal(p, Peers{""}) {
+	if len(p) == 0 {
 		return ""
 	}
 
@@ -45,7 +44,7 @@ func (p Peers) Encode() string {
 }
 
 // Follow returns today's entry of the script that has refused a letter, whose MetaPeers is stored. It returns entry
-// and false if that script can't be told from the others, or if one that the letter has passed now comes after it.
+// and false if that script can't be told from the others, or if another one has moved past it.
 func (p Peers) Follow(entry, stored string) (current string, isKnown bool) {
 	if stored == "" {
 		return entry, true
@@ -57,21 +56,21 @@ func (p Peers) Follow(entry, stored string) (current string, isKnown bool) {
 		return entry, false
 	}
 
-	name, at := old[index], index
-	if old.isUnique(name) && p.isUnique(name) {
-		at = slices.Index(p, name)
-	} else if len(p) != len(old) || p[index] != name {
-		return entry, false
+	if name := old[index]; !old.hasOnce(name) || !p.hasOnce(name) { // its name may have changed with its code
+		return entry, len(p) == len(old) && slices.Equal(p[:index], old[:index]) && slices.Equal(p[index+1:], old[index+1:])
 	}
 
-	if slices.ContainsFunc(old[:index], func(passed string) bool { return old.isUnique(passed) && slices.Index(p, passed) > at }) {
-		return entry, false
+	at := slices.Index(p, old[index])
+	for i, other := range old {
+		if p.hasOnce(other) && (i < index) != (slices.Index(p, other) < at) {
+			return entry, false
+		}
 	}
 
 	return JoinEntry(first, at), true
 }
 
-func (p Peers) isUnique(name string) bool {
+func (p Peers) hasOnce(name string) bool {
 	at := slices.Index(p, name)
-	return name != "" && at >= 0 && !slices.Contains(p[at+1:], name)
+	return at >= 0 && !slices.Contains(p[at+1:], name)
 }

@@ -1,7 +1,9 @@
 package edit
 
 import (
+	"cmp"
 	"fmt"
+	"hash/crc32"
 	"regexp"
 	"strings"
 
@@ -30,7 +32,9 @@ func (*scriptConfig) Summary() string {
 }
 
 // CodeName implements codestep.Config. The decoder has replaced the file by its text and its name.
-func (c *scriptConfig) CodeName() string { return c.Name }
+func (c *scriptConfig) CodeName() string {
+	return cmp.Or(c.Name, fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(c.Code))))
+}
 
 func (c *scriptConfig) FromScalar(text string) error {
 	c.Code = text
