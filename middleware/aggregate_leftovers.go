@@ -20,7 +20,7 @@ func (s *aggregateStage) Leftovers() []connectors.Leftover {
 	return lists.Map(s.config.entries, func(entry *AggregateEntry) connectors.Leftover {
 		return connectors.Leftover{
 			Kind: "aggregate states", Name: entry.path.String() + " by " + entry.Key, Place: table,
-			Advice: "a new route with this table counts on top of them",
+			Advice: "a new route with this table counts on top of them, including the records that this route has counted but not written",
 		}
 	})
 }

@@ -100,7 +100,7 @@ type Result struct {
 	Reason string
 	// Diff compares the stored route with the file.
 	Diff []route.Difference
-	// Weaker has a sentence for each guarantee that the change lowers, and for each state that it leaves behind.
+	// Weaker has a sentence for each guarantee that the change lowers, and for each state that it leaves behind or may count into again.
 	Weaker []string
 	// Leftovers stay after a route is Deleted.
 	Leftovers []Leftover
@@ -222,6 +222,12 @@ func (c *Catalog) applyOne(ctx context.Context, def definition, others neighbors
 	res.Guarantee = def.inferred.Guarantee
 	if res.Outcome != Unchanged {
 		c.describeChange(&res, entry, def)
+	}
+
+	// A change that is refused for its position comes with the advice to start again.
+	mayStartAgain := opts.Position == PositionEarliest || opts.chosenStart() != "" || opts.Position == PositionAuto && len(res.Changes) > 0
+	if entry != nil && res.Outcome != Unchanged && mayStartAgain {
+		res.Weaker = append(res.Weaker, c.describeRecount(def.Spec)...)
 	}
 
 	return res, err

@@ -44,8 +44,8 @@ func (c *Catalog) MoveCost(ctx context.Context, name string, partitions []string
 		return cost, err
 	}
 
-	for _, state := range c.listStates(def.Spec) {
-		cost += ". The " + describeLeftover(state).What + " stay in " + state.Place + ", and records that are read again count on top of them"
+	for _, sentence := range c.describeRecount(def.Spec) {
+		cost += ". The " + sentence
 	}
 
 	return cost, nil

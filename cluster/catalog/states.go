@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -45,6 +46,13 @@ func (c *Catalog) listStates(spec *route.Spec) (states []connectors.Leftover) {
 func hasState(states []connectors.Leftover, wanted connectors.Leftover) bool {
 	return slices.ContainsFunc(states, func(state connectors.Leftover) bool {
 		return state.Kind == wanted.Kind && state.Name == wanted.Name && state.Place == wanted.Place
+	})
+}
+
+// describeRecount returns a sentence for each state that a route counts into again if it starts again.
+func (c *Catalog) describeRecount(spec *route.Spec) []string {
+	return lists.Map(c.listStates(spec), func(state connectors.Leftover) string {
+		return describeLeftover(state).What + " stay in " + state.Place + ", and records that are read again count on top of them"
 	})
 }
 

@@ -178,10 +178,29 @@ func TestCommandsSayThatTheStatesOfAnAggregateStay(t *testing.T) {
 		}
 	}
 
+	for position, isWarned := range map[string]bool{"earliest": true, "keep": false} {
+		got := apply(strings.Replace(counting, "hush", "quiet", 1), "--dry-run", "--position", position)
+		if strings.Contains(got.out, "records that are read again count on top") != isWarned {
+			t.Errorf("with --position %s:\n%s", position, got.out)
+		}
+	}
+
 	if got := n.run("checkpoint", "reset", "sums"); !strings.Contains(got.err, "stay in "+table+", and records that are read again count on top") {
 		t.Errorf("the question lacks the states:\n%s", got.err)
 	}
 
 	wantOutput(t, n.run("delete", "sums", "--purge"), 0, "stays: aggregate states s by ${payload:k} in "+table)
 	harness.PostgresExec(t, database, "DROP TABLE mqb_aggregate_sums")
+}
+
+func TestRunWarnsIfAChangeLeavesStatesBehind(t *testing.T) {
+	t.Parallel()
+	r := newMendedRoute(t, `{"n":3}`+"\n")
+	for _, into := range []string{"s", "w"} {
+		r.define(`{aggregate: {store: "sqlite://DIR/states.db", key: all, into: `+into+`, fields: {n: count}}}`, `"null": {}`)
+		got := wantResult(t, mqbctl(t, "", "run", r.path("r.yaml"), "--data-dir", r.path("state")), 0, "")
+		if strings.Contains(got.err, "stay behind") != (into == "w") {
+			t.Errorf("with into: %s, it says: %s", into, got.err)
+		}
+	}
 }

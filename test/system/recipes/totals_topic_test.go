@@ -19,7 +19,7 @@ func TestTotalsInATopicRiseByOneDespiteAKill(t *testing.T) {
 	t.Parallel()
 	kafka := harness.Kafka(t)
 	feed, byKey, published := newSalesFeed(t, kafka), kafka.Topic(t, 3), kafka.Topic(t, 2)
-	r := loadRecipe(t, "totals-topic", "broker:9092", kafka.Addr, totalsStore, withTable(harness.Postgres(t).NewDatabase(t), "mqb_aggregate_totals"),
+	r := loadRecipe(t, "totals-topic", "broker:9092", kafka.Addr, totalsStore+"_topic", withTable(harness.Postgres(t).NewDatabase(t), "mqb_aggregate_totals"),
 		"topic: sales,", "topic: "+feed.topic+",", "topic: sales-by-key", "topic: "+byKey, "topic: totals", "topic: "+published)
 
 	consumer, last := kafka.Client(t, kgo.ConsumeTopics(published), kgo.FetchIsolationLevel(kgo.ReadCommitted())), totals{}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/internal/remedy"
 	"github.com/mqbridge/mqb/internal/version"
@@ -102,6 +103,10 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog, list []c
 	}
 
 	for _, r := range results {
+		for _, weaker := range r.Weaker {
+			fmt.Fprintf(l.Err, "warning: %s%s\n", l.routePrefix(r.Route), cli.SafeText(weaker))
+		}
+
 		if r.Err != nil {
 			return r.Err
 		}
