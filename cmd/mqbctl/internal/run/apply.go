@@ -103,8 +103,10 @@ func (l *LocalRun) applyFile(ctx context.Context, cat *catalog.Catalog, list []c
 	}
 
 	for _, r := range results {
-		for _, weaker := range r.Weaker {
-			fmt.Fprintf(l.Err, "warning: %s%s\n", l.routePrefix(r.Route), cli.SafeText(weaker))
+		if l.Hidden == "" { // the user of a copy hasn't changed a route
+			for _, weaker := range r.Weaker {
+				fmt.Fprintf(l.Err, "warning: route %s: %s\n", r.Route, cli.SafeText(weaker))
+			}
 		}
 
 		if r.Err != nil {
