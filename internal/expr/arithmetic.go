@@ -165,7 +165,7 @@ func smallField(n ast.Node, other gjson.Type) smallFunc {
 	}
 
 	return func(in evalInput) (smallNumber, bool) {
-		r := f.path.find(in.payload)
+		r := in.find(f.path)
 		switch {
 		case r.Type == gjson.Number:
 			return parseSmall(r.Raw)

@@ -119,7 +119,7 @@ func (c *expressionCompiler) compileEmit(n ast.Node) emitFunc {
 		if f, ok := fieldOf(n); ok && !f.meta {
 			c.fields = append(c.fields, f)
 			return func(dst []byte, in evalInput) ([]byte, error) {
-				if r := f.path.find(in.payload); r.Exists() {
+				if r := in.find(f.path); r.Exists() {
 					return jsontext.AppendCompact(dst, bytesOf(r.Raw)), nil
 				}
 

@@ -273,7 +273,7 @@ func describeError(source string, err error) error {
 
 func (f programField) value(in evalInput) (any, error) {
 	if !f.meta {
-		r := f.path.find(in.payload)
+		r := in.find(f.path)
 		if r.Type == gjson.String {
 			return r.Str, nil
 		}
