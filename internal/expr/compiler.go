@@ -60,6 +60,19 @@ func (c *expressionCompiler) compileValue(n ast.Node) evalFunc {
 	}
 }
 
+// emitCalculation compiles a node that may need a program.
+func (c *expressionCompiler) emitCalculation(n ast.Node) emitFunc {
+	p := c.compileProgram(n)
+	return func(dst []byte, in evalInput) ([]byte, error) {
+		v, err := p.run(in)
+		if err != nil {
+			return dst, err
+		}
+
+		return appendValue(dst, v), nil
+	}
+}
+
 func (c *expressionCompiler) compileProgram(n ast.Node) *program {
 	p, err := compileProgram(c.source, n, c.numeric, c.warning)
 	if err != nil {

@@ -139,15 +139,7 @@ func (c *expressionCompiler) compileEmit(n ast.Node) emitFunc {
 		}
 	}
 
-	p := c.compileProgram(n)
-	return func(dst []byte, in evalInput) ([]byte, error) {
-		v, err := p.run(in)
-		if err != nil {
-			return dst, err
-		}
-
-		return appendValue(dst, v), nil
-	}
+	return c.emitCalculation(n)
 }
 
 func (c *expressionCompiler) emitCoalesce(n *ast.BinaryNode) emitFunc {
