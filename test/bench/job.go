@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,11 +15,15 @@ type job struct {
 	name     string
 	rows     int
 	variants []variant
+	// kept is the number of rows that reach the sink, if a filter drops some.
+	kept int
 	// before prepares each run and is not measured. count returns the number of rows in the
 	// sink, and lines returns them as JSON in any order.
 	before func(ctx context.Context) error
 	count  func(ctx context.Context) (int, error)
 	lines  func(ctx context.Context, yield func(line []byte)) error
+	// checkBytes, if it is set, returns an error if a run wrote other bytes than the first.
+	checkBytes func(ctx context.Context) error
 	// file is the output, if its size is reported.
 	file string
 	// left lists the peers that cannot do the job.
@@ -32,6 +37,8 @@ type variant struct {
 	bin  string
 	args func() []string
 	env  []string
+	// isPeer exempts a variant from checkBytes.
+	isPeer bool
 	// until reports whether the work is done, for a program that never ends by itself.
 	until func(ctx context.Context) (bool, error)
 	// measure replaces all of these for a run that is timed without the start of its program.
@@ -46,6 +53,8 @@ type result struct {
 	rate, cpu    spread // rows/s, CPU seconds
 	serverCPU    spread
 	factor       spread // rate of mqb divided by this one, per round
+	cpuFactor    spread // CPU time of this one divided by that of mqb, per round
+	rows         int
 	rssMiB       float64
 	fence        []float64 // percent of the run time, as mqb reports it
 }
@@ -56,6 +65,7 @@ func (j job) runVariants(ctx context.Context, n int) ([]result, error) {
 	rates, cpus := make([][]float64, len(j.variants)), make([][]float64, len(j.variants))
 	factors, fences := make([][]float64, len(j.variants)), make([][]float64, len(j.variants))
 	serverCPUs, rss := make([][]float64, len(j.variants)), make([]float64, len(j.variants))
+	cpuFactors := make([][]float64, len(j.variants))
 	var ours content
 	for i := range n + 1 {
 		for k, v := range j.variants {
@@ -84,6 +94,7 @@ func (j job) runVariants(ctx context.Context, n int) ([]result, error) {
 			rates[k] = append(rates[k], float64(j.rows)/s.wall.Seconds())
 			factors[k] = append(factors[k], rates[0][i-1]/rates[k][i-1])
 			cpus[k] = append(cpus[k], s.cpu.Seconds())
+			cpuFactors[k] = append(cpuFactors[k], cpus[k][i-1]/cpus[0][i-1])
 			serverCPUs[k] = append(serverCPUs[k], s.serverCPU.Seconds())
 			rss[k] = max(rss[k], s.rssMiB)
 			if f, ok := fenceCost(s.out); ok {
@@ -97,7 +108,7 @@ func (j job) runVariants(ctx context.Context, n int) ([]result, error) {
 	out := make([]result, len(j.variants))
 	for k, v := range j.variants {
 		out[k] = result{job: j.name, variant: v.name, rate: spreadOf(rates[k]), cpu: spreadOf(cpus[k]), serverCPU: spreadOf(serverCPUs[k]),
-			factor: spreadOf(factors[k]), rssMiB: rss[k], fence: fences[k]}
+			factor: spreadOf(factors[k]), cpuFactor: spreadOf(cpuFactors[k]), rows: j.rows, rssMiB: rss[k], fence: fences[k]}
 	}
 
 	return out, nil
@@ -116,15 +127,19 @@ func (j job) runOnce(ctx context.Context, v variant) (sample, error) {
 	}
 
 	got, err := j.count(ctx)
-	if err == nil && got != j.rows {
-		err = fmt.Errorf("%d rows in the sink, want %d", got, j.rows)
+	if want := cmp.Or(j.kept, j.rows); err == nil && got != want {
+		err = fmt.Errorf("%d rows in the sink, want %d", got, want)
+	}
+
+	if err == nil && j.checkBytes != nil && !v.isPeer {
+		err = j.checkBytes(ctx)
 	}
 
 	return s, err
 }
 
-const tableHead = `| job | variant | rows/s, median [min..max] | mqb ÷ this | CPU s | servers' CPU s | peak RSS MiB | fence cost % |
-|---|---|---|---|---|---|---|---|`
+const tableHead = `| job | variant | rows/s, median [min..max] | mqb ÷ this | CPU s | CPU µs per row | its CPU ÷ mqb's | servers' CPU s | peak RSS MiB | fence cost % |
+|---|---|---|---|---|---|---|---|---|---|`
 
 func (r result) String() string {
 	fence := "–"
@@ -132,8 +147,8 @@ func (r result) String() string {
 		fence = fmt.Sprintf("%.2f", spreadOf(r.fence).median)
 	}
 
-	return fmt.Sprintf("| %s | %s | %s | %.2f [%.2f..%.2f] | %.2f | %.2f | %.0f | %s |", r.job, r.variant, r.rate,
-		r.factor.median, r.factor.min, r.factor.max, r.cpu.median, r.serverCPU.median, r.rssMiB, fence)
+	return fmt.Sprintf("| %s | %s | %s | %s | %.2f | %.2f | %s | %.2f | %.0f | %s |", r.job, r.variant, r.rate,
+		r.factor.asRatio(), r.cpu.median, 1e6*r.cpu.median/float64(r.rows), r.cpuFactor.asRatio(), r.serverCPU.median, r.rssMiB, fence)
 }
 
 // work has the data that all jobs share.

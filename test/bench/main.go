@@ -1,6 +1,7 @@
 // Bench measures the figures in docs/performance.md:
 //   - the throughput of mqbctl run, compared with a build without fencing and, with -peers,
 //     with other programs that do the same work
+//   - what five ordinary steps cost, on flat and nested records and on captured changes
 //   - how much steps gain from spare CPUs, and what a busy route leaves to its neighbor
 //   - how fast a webhook answers beside a bad neighbor, and what receivers that are down cost the others
 //   - how much faster a route gets with the change that mqb advises
@@ -43,7 +44,7 @@ var (
 	runs   = flag.Int("n", 5, "number of timed runs per variant")
 	rows   = flag.Int("rows", defaultRows, "rows in the test data; Kafka jobs without peers use six times as many")
 	moves  = flag.Int("moves", 30, "number of kills, of freezes and of drains in the failover benchmark")
-	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, steps, steps-cheap, steps-neighbor, script-jsonl, script-csv, webhooks, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka, nodes-bucket, nodes-capture; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, kafka-verify, age (or age-idle, age-deleted), neighbors (or one, such as neighbors-locked), advice (or one, such as advice-connection), many-nodes, foreign-partitions or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics or nodes (default: all, and jsonl-long)")
+	only   = flag.String("only", "", "benchmarks to run, separated by commas: "+strings.Join(kindNames[:fromSystem], ", ")+", kafka-parts, kafka-avro, postgres-changes, mysql-changes, outbox-sqlite, outbox-postgres, csv-parquet, csv-parquet-zstd, parquet-jsonl, five-jsonl, five-csv, five-kafka, five-nested, five-mixed, five-changes, steps, steps-cheap, steps-neighbor, script-jsonl, script-csv, webhooks, "+systemNames()+", sync (or one of "+syncJobNames()+"), scale, nodes (or nodes-routes, nodes-kafka, nodes-bucket, nodes-capture; these need root), growth (or one of its jobs, such as growth-copy), partitions (or one of "+partitionJobNames()+"), partitions-hot (or partitions-hot-postgres, partitions-hot-kafka), partitions-mirror, kafka-cluster, kafka-verify, age (or age-idle, age-deleted), neighbors (or one, such as neighbors-locked), advice (or one, such as advice-connection), many-nodes, foreign-partitions or failover (or failover-raft, failover-etcd); NAME-long uses ten times the rows, and NAME:ROWS replaces -rows for one job, or sets the larger number of partitions, or that of topics or nodes (default: all, and jsonl-long)")
 	built  = flag.String("bin", "", "directory with the programs to measure, such as those of an older commit (default: build them)")
 	before = flag.String("before", "", "directory with the programs of an older commit, which take turns with these in place of the other variants")
 	names  peerNames
@@ -197,7 +198,13 @@ func (w *work) runJobs(ctx context.Context, peers []peer) (left []skippedJob, fa
 		entry{name: "csv-parquet", make: w.csvToParquet("snappy")},
 		entry{name: "csv-parquet-zstd", make: w.csvToParquet("zstd")},
 		entry{name: "parquet-jsonl", make: w.parquetToJSONL},
-		entry{name: "steps", make: w.stepsJob("JSONL → JSONL, five steps", ordinarySteps)},
+		entry{name: "five-jsonl", make: w.fiveFromJSONL},
+		entry{name: "five-csv", make: w.fiveFromCSV},
+		entry{name: "five-kafka", make: w.fiveFromKafka},
+		entry{name: "five-nested", make: w.fiveFromNested("five steps on nested fields", sale.nestedJSON, nestedPaths.Replace(fiveSteps))},
+		entry{name: "five-mixed", make: w.fiveFromNested("five steps beside nested fields", sale.mixedJSON, fiveSteps)},
+		entry{name: "five-changes", make: w.fiveFromChanges},
+		entry{name: "steps", make: w.stepsJob("JSONL → JSONL, steps with and without spare CPUs", ordinarySteps)},
 		entry{name: "steps-cheap", make: w.stepsJob("JSONL → JSONL, a cheap step", "[{remove_key: {}}]"), alone: true},
 		entry{name: "steps-neighbor", make: w.neighborJob},
 		entry{name: "script-jsonl", make: w.scriptJob("JSONL → JSONL, reshaped by a script", "raw")},

@@ -125,3 +125,5 @@ func spreadOf(v []float64) spread {
 }
 
 func (s spread) String() string { return fmt.Sprintf("%.0f [%.0f..%.0f]", s.median, s.min, s.max) }
+
+func (s spread) asRatio() string { return fmt.Sprintf("%.2f [%.2f..%.2f]", s.median, s.min, s.max) }

@@ -124,22 +124,22 @@ func fileSize(path string) int64 {
 // newOrderedJob returns a job without variants, all of whose runs must write the same bytes in the same order.
 func (w *work) newOrderedJob(title string) job {
 	var first uint64
-	count := func(ctx context.Context) (int, error) {
+	checkBytes := func(ctx context.Context) error {
 		digest := xxh3.New()
 		if err := w.eachOutput(ctx, func(r io.Reader) error { _, err := io.Copy(digest, r); return err }); err != nil {
-			return 0, err
+			return err
 		}
 
 		if first == 0 {
 			first = digest.Sum64()
 		} else if digest.Sum64() != first {
-			return 0, errors.New("its output differs from that of the first run")
+			return errors.New("its output differs from that of the first run")
 		}
 
-		return w.countLines(ctx)
+		return nil
 	}
 
-	return job{name: w.jobTitle(title), rows: w.rows, before: w.cleanOutput, count: count, lines: w.readLines}
+	return job{name: w.jobTitle(title), rows: w.rows, before: w.cleanOutput, count: w.countLines, lines: w.readLines, checkBytes: checkBytes}
 }
 
 // addRun adds a variant that runs routes with mqbctl.
