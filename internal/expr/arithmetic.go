@@ -1,13 +1,9 @@
 package expr
 
 import (
-	"cmp"
-	"fmt"
 	"math"
+	"strconv"
 	"strings"
-
-	"github.com/expr-lang/expr/ast"
-	"github.com/tidwall/gjson"
 )
 
 // smallNumber is digits / 10^places, with at most 15 digits and 15 places. Different
@@ -20,165 +16,19 @@ type smallNumber struct {
 
 const maxSmall, maxSmallPlaces = 1e15, 15
 
-// smallFunc calculates a small number. If ok is false, only a program can give the
-// result or the error.
-type smallFunc func(in evalInput) (n smallNumber, ok bool)
-
-// compileArithmetic compiles + - * / % and comparisons of their results. It returns nil if
-// n contains anything else.
-func (c *expressionCompiler) compileArithmetic(n ast.Node) evalFunc {
-	var quick func(in evalInput) (operand, bool)
-	if b, ok := n.(*ast.BinaryNode); ok && isComparison(b.Operator) {
-		left, right := compileOperands(b)
-		if left == nil || right == nil {
-			return nil
-		}
-
-		quick = func(in evalInput) (operand, bool) {
-			v, ok := left(in)
-			if !ok {
-				return operand{}, false
-			}
-
-			w, ok := right(in)
-			return operand{kind: isBool, truth: orderHolds(b.Operator, cmp.Compare(v.float(), w.float()))}, ok
-		}
-	} else {
-		number := compileSmall(n)
-		if number == nil {
-			return nil
-		}
-
-		quick = func(in evalInput) (operand, bool) {
-			v, ok := number(in)
-			return operand{kind: isNumber, exact: v.places == 0, whole: v.digits, number: v.float()}, ok
-		}
-	}
-
-	return c.quickOrProgram(n, quick)
-}
-
-// compileTextFunction compiles functions from text to text, such as upper.
-func (c *expressionCompiler) compileTextFunction(n *ast.CallNode) evalFunc {
-	convert := textFunctions[strings.TrimSuffix(n.Callee.(*ast.IdentifierNode).Value, callee)]
-	if convert == nil {
-		return nil
-	}
-
-	argument := c.compileLeaf(n.Arguments[0])
-	if argument == nil {
-		return nil
-	}
-
-	return c.quickOrProgram(n, func(in evalInput) (operand, bool) {
-		v, err := argument(in)
-		return operand{kind: isText, text: convert(v.text)}, err == nil && v.kind == isText
-	})
-}
-
-// quickOrProgram tries quick first, and runs the program of n if quick has no result.
-func (c *expressionCompiler) quickOrProgram(n ast.Node, quick func(in evalInput) (operand, bool)) evalFunc {
-	p := c.compileProgram(n)
-	return func(in evalInput) (operand, error) {
-		if v, ok := quick(in); ok {
-			return v, nil
-		}
-
-		v, err := p.run(in)
-		return operandOfValue(v), err
-	}
-}
-
-// compileSmall returns nil if n is not made of numbers, fields and arithmetic.
-func compileSmall(n ast.Node) smallFunc {
-	switch n := n.(type) {
-	case *ast.ConstantNode:
-		v, ok := parseSmall(fmt.Sprint(n.Value))
-		return func(evalInput) (smallNumber, bool) { return v, ok }
-	case *ast.IdentifierNode, *ast.MemberNode:
-		return smallField(n, gjson.Number)
-	case *ast.CallNode:
-		if n.Callee.(*ast.IdentifierNode).Value == "number"+callee {
-			return smallField(n.Arguments[0], gjson.String)
-		}
-	case *ast.UnaryNode:
-		inner := compileNumeric(n.Node)
-		if inner == nil || n.Operator != "-" {
-			return nil
-		}
-
-		return func(in evalInput) (smallNumber, bool) {
-			v, ok := inner(in)
-			v.digits = -v.digits
-			return v, ok
-		}
-	case *ast.BinaryNode:
-		calculate := smallOperators[n.Operator]
-		left, right := compileOperands(n)
-		if calculate == nil || left == nil || right == nil {
-			return nil
-		}
-
-		return func(in evalInput) (smallNumber, bool) {
-			v, ok := left(in)
-			if !ok {
-				return v, false
-			}
-
-			w, ok := right(in)
-			if !ok {
-				return w, false
-			}
-
-			return calculate(v, w)
-		}
-	}
-
-	return nil
-}
-
-// compileOperands compiles both sides of an operator. Texts count as numbers, except where they
-// have a meaning of their own: in == and !=, and if two fields are added or compared.
-func compileOperands(n *ast.BinaryNode) (left, right smallFunc) {
-	takesTexts := n.Operator == "+" || isComparison(n.Operator)
-	if n.Operator == "==" || n.Operator == "!=" || takesTexts && isField(n.Left) && isField(n.Right) {
-		return compileSmall(n.Left), compileSmall(n.Right)
-	}
-
-	return compileNumeric(n.Left), compileNumeric(n.Right)
-}
-
-// compileNumeric is compileSmall for a place where a text counts as its number.
-func compileNumeric(n ast.Node) smallFunc {
-	if isField(n) {
-		return smallField(n, gjson.String)
-	}
-
-	return compileSmall(n)
-}
-
-// smallField reads a field that contains a number, or a text if other is gjson.String.
-func smallField(n ast.Node, other gjson.Type) smallFunc {
-	f, ok := fieldOf(n)
-	if !ok || f.meta {
-		return nil
-	}
-
-	return func(in evalInput) (smallNumber, bool) {
-		r := in.find(f.path)
-		switch {
-		case r.Type == gjson.Number:
-			return parseSmall(r.Raw)
-		case r.Type == other:
-			return parseSmall(r.Str)
-		}
-
-		return smallNumber{}, false
-	}
-}
+var powersOfTen = [maxSmallPlaces + 1]int64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
 
 // parseSmall reads digits with an optional sign and point.
 func parseSmall(text string) (n smallNumber, ok bool) {
+	if n, ok = scanSmall(text); !ok {
+		return n, false
+	}
+
+	return n.normalize()
+}
+
+// scanSmall is parseSmall that keeps the places as they are written. An integer may have 16 digits.
+func scanSmall(text string) (n smallNumber, ok bool) {
 	digits := strings.TrimPrefix(text, "-")
 	if len(digits) == 0 || len(digits) > maxSmallPlaces+1 {
 		return n, false
@@ -204,7 +54,7 @@ func parseSmall(text string) (n smallNumber, ok bool) {
 		n.digits = -n.digits
 	}
 
-	return n.normalize()
+	return n, true
 }
 
 // normalize removes zeros from the end of the fraction. ok is false if the number is
@@ -218,77 +68,129 @@ func (n smallNumber) normalize() (_ smallNumber, ok bool) {
 	return n, n.digits > -maxSmall && n.digits < maxSmall && n.places <= maxSmallPlaces
 }
 
+// float divides two floats that are exact, which gives the nearest float.
 func (n smallNumber) float() float64 {
 	if n.places == 0 {
 		return float64(n.digits)
 	}
 
-	return float64(n.digits) / math.Pow10(n.places)
+	return float64(n.digits) / float64(powersOfTen[n.places])
 }
 
-// smallOperators calculate. ok is false if the result is not small.
-var smallOperators = map[string]func(v, w smallNumber) (n smallNumber, ok bool){
-	"+": func(v, w smallNumber) (smallNumber, bool) {
-		v, w, ok := alignPlaces(v, w)
-		if !ok {
-			return v, false
+// appendJSON gives the text of appendDecimal, since the shortest text of the float has the same digits.
+func (n smallNumber) appendJSON(dst []byte) []byte {
+	size := max(n.digits, -n.digits)
+	switch {
+	case n.places == 0:
+		return strconv.AppendInt(dst, n.digits, 10)
+	case n.places > plainPlaces:
+		return appendFloat(dst, n.float())
+	case n.digits < 0:
+		dst = append(dst, '-')
+	}
+
+	unit := powersOfTen[n.places]
+	dst = strconv.AppendInt(dst, size/unit, 10)
+
+	// The added unit keeps the leading zeros, and becomes the point.
+	point := len(dst)
+	dst = strconv.AppendInt(dst, unit+size%unit, 10)
+	dst[point] = '.'
+
+	return dst
+}
+
+// plainPlaces is the most places for which appendFloat never writes an exponent.
+const plainPlaces = 6
+
+// In the following calculations, ok is false if the result is not small.
+
+func (n smallNumber) add(other smallNumber) (_ smallNumber, ok bool) {
+	v, w, ok := alignPlaces(n, other)
+	if !ok {
+		return n, false
+	}
+
+	return smallNumber{v.digits + w.digits, v.places}.normalize()
+}
+
+func (n smallNumber) subtract(other smallNumber) (_ smallNumber, ok bool) {
+	return n.add(smallNumber{-other.digits, other.places})
+}
+
+func (n smallNumber) multiply(other smallNumber) (_ smallNumber, ok bool) {
+	if math.Abs(float64(n.digits)*float64(other.digits)) > math.MaxInt64/2 {
+		return n, false
+	}
+
+	return smallNumber{n.digits * other.digits, n.places + other.places}.normalize()
+}
+
+func (n smallNumber) divide(other smallNumber) (_ smallNumber, ok bool) {
+	v, w, ok := alignPlaces(n, other)
+	if !ok || w.digits == 0 {
+		return n, false
+	}
+
+	// The loop ends without a result for 1/3.
+	for v.places = 0; v.digits%w.digits != 0; {
+		if v, ok = v.withPlaces(v.places + 1); !ok {
+			return n, false
 		}
+	}
 
-		return smallNumber{v.digits + w.digits, v.places}.normalize()
-	},
-	"-": func(v, w smallNumber) (smallNumber, bool) {
-		v, w, ok := alignPlaces(v, w)
-		if !ok {
-			return v, false
+	return smallNumber{v.digits / w.digits, v.places}.normalize()
+}
+
+// maxQuotientPlaces keeps the 28 places of a program far from those of divideAndCut. The divisor has at most 15
+// digits, so at most 15 nines follow the cut, and rounding after them changes nothing before it.
+const maxQuotientPlaces = 11
+
+// divideAndCut returns the first places of a quotient, which may have no end.
+func (n smallNumber) divideAndCut(other smallNumber, places int) (_ smallNumber, ok bool) {
+	v, w, isAligned := alignPlaces(n, other)
+	if v, ok = (smallNumber{digits: v.digits}).withPlaces(places); !ok || !isAligned || w.digits == 0 {
+		return n, false
+	}
+
+	return smallNumber{v.digits / w.digits, places}.normalize()
+}
+
+func (n smallNumber) remainder(other smallNumber) (_ smallNumber, ok bool) {
+	v, w, ok := alignPlaces(n, other)
+	if !ok || w.digits == 0 {
+		return n, false
+	}
+
+	return smallNumber{v.digits % w.digits, v.places}.normalize()
+}
+
+// round rounds halves away from zero.
+func (n smallNumber) round(places int) (_ smallNumber, ok bool) {
+	if places >= n.places {
+		return n, true
+	}
+
+	unit := powersOfTen[n.places-places]
+
+	return smallNumber{n.digits/unit + n.digits%unit*2/unit, places}.normalize()
+}
+
+// withPlaces appends zeros to the fraction.
+func (n smallNumber) withPlaces(places int) (_ smallNumber, ok bool) {
+	for ; n.places < places; n.places++ {
+		if n.digits *= 10; n.digits <= -maxSmall || n.digits >= maxSmall {
+			return n, false
 		}
+	}
 
-		return smallNumber{v.digits - w.digits, v.places}.normalize()
-	},
-	"*": func(v, w smallNumber) (smallNumber, bool) {
-		if math.Abs(float64(v.digits)*float64(w.digits)) > math.MaxInt64/2 {
-			return v, false
-		}
-
-		return smallNumber{v.digits * w.digits, v.places + w.places}.normalize()
-	},
-	"/": func(v, w smallNumber) (smallNumber, bool) {
-		v, w, ok := alignPlaces(v, w)
-		if !ok || w.digits == 0 {
-			return v, false
-		}
-
-		// The loop ends without a result for 1/3.
-		n := smallNumber{digits: v.digits}
-		for n.digits%w.digits != 0 {
-			if n.digits *= 10; n.digits <= -maxSmall || n.digits >= maxSmall {
-				return n, false
-			}
-
-			n.places++
-		}
-
-		return smallNumber{n.digits / w.digits, n.places}.normalize()
-	},
-	"%": func(v, w smallNumber) (smallNumber, bool) {
-		v, w, ok := alignPlaces(v, w)
-		if !ok || w.digits == 0 {
-			return v, false
-		}
-
-		return smallNumber{v.digits % w.digits, v.places}.normalize()
-	},
+	return n, true
 }
 
 // alignPlaces gives two numbers the same number of places.
 func alignPlaces(v, w smallNumber) (_, _ smallNumber, ok bool) {
-	places := max(v.places, w.places)
-	for _, n := range []*smallNumber{&v, &w} {
-		for ; n.places < places; n.places++ {
-			if n.digits *= 10; n.digits <= -maxSmall || n.digits >= maxSmall {
-				return v, w, false
-			}
-		}
-	}
+	v, ok = v.withPlaces(w.places)
+	w, isAlsoSmall := w.withPlaces(v.places)
 
-	return v, w, true
+	return v, w, ok && isAlsoSmall
 }

@@ -49,8 +49,12 @@ func (c *expressionCompiler) compileValue(n ast.Node) evalFunc {
 		return eval
 	}
 
-	p := c.compileProgram(n)
+	short, p := c.compileShort(n), c.compileProgram(n)
 	return func(in evalInput) (operand, error) {
+		if v, ok := short.operand(in); ok {
+			return v, nil
+		}
+
 		v, err := p.run(in)
 		if err != nil {
 			return operand{}, err
@@ -62,8 +66,12 @@ func (c *expressionCompiler) compileValue(n ast.Node) evalFunc {
 
 // emitCalculation compiles a node that may need a program.
 func (c *expressionCompiler) emitCalculation(n ast.Node) emitFunc {
-	p := c.compileProgram(n)
+	short, p := c.compileShort(n), c.compileProgram(n)
 	return func(dst []byte, in evalInput) ([]byte, error) {
+		if out, ok := short.appendJSON(dst, in); ok {
+			return out, nil
+		}
+
 		v, err := p.run(in)
 		if err != nil {
 			return dst, err
@@ -100,7 +108,7 @@ func (c *expressionCompiler) compileCondition(n ast.Node) evalFunc {
 	}
 }
 
-// compileNative returns nil if the node needs a program.
+// compileNative returns nil if the node may need a program.
 func (c *expressionCompiler) compileNative(n ast.Node) evalFunc {
 	switch n := n.(type) {
 	case *ast.UnaryNode:
@@ -133,15 +141,7 @@ func (c *expressionCompiler) compileNative(n ast.Node) evalFunc {
 		}
 	}
 
-	if eval := c.compileLeaf(n); eval != nil {
-		return eval
-	}
-
-	if call, ok := n.(*ast.CallNode); ok {
-		return c.compileTextFunction(call)
-	}
-
-	return c.compileArithmetic(n)
+	return c.compileLeaf(n)
 }
 
 func (c *expressionCompiler) compileBinary(n *ast.BinaryNode) evalFunc {

@@ -44,6 +44,15 @@ type operand struct {
 // numberOf parses a decimal number. It returns null for other texts, and checks them
 // before strconv, because its errors allocate.
 func numberOf(text string) operand {
+	if n, ok := scanSmall(text); ok && (n.digits != 0 || text[0] != '-') { // a float keeps the sign of -0.0
+		return operand{kind: isNumber, exact: n.places == 0, whole: n.digits, number: n.float(), text: text}
+	}
+
+	return anyNumberOf(text)
+}
+
+// anyNumberOf is numberOf for all spellings and sizes.
+func anyNumberOf(text string) operand {
 	text = strings.TrimSpace(text)
 	whole := len(text) > 0
 	for i := 0; i < len(text); i++ {
