@@ -48,15 +48,46 @@ func (m Moment) In(to *message.Column) (int64, bool) {
 
 // ParseISO reads 2024-01-31, which may continue with T or a space, 12:00:00.5, and Z, +00 or +00:00.
 func ParseISO(text []byte) (Moment, bool) {
+	at, offset, ok := cutISO(text)
+	return at, ok && len(offset) == 0
+}
+
+// ParseZonedISO is ParseISO that also reads other offsets, such as +02, -0330 and +05:45. The offset is in seconds east of UTC.
+func ParseZonedISO(text []byte) (at Moment, offset int64, ok bool) {
+	at, zone, ok := cutISO(text)
+	if !ok || len(zone) == 0 {
+		return at, 0, ok
+	}
+
+	var minutes uint32
+	switch {
+	case len(zone) == len("+0200"), len(zone) == len("+02:00") && zone[3] == ':':
+		minutes = twoDigits(zone[len(zone)-2:])
+	case len(zone) != len("+02"):
+		return at, 0, false
+	}
+
+	hours := twoDigits(zone[1:])
+	if offset = int64(hours*3600 + minutes*60); zone[0] == '-' {
+		offset = -offset
+	}
+
+	at.Type, at.Seconds = message.TypeInstant, at.Seconds-offset
+
+	return at, offset, (zone[0] == '+' || zone[0] == '-') && hours < 24 && minutes < 60
+}
+
+// cutISO returns the text after the time of day too, unless that means UTC.
+func cutISO(text []byte) (_ Moment, rest []byte, ok bool) {
 	const dateEnd, clockEnd = len("2024-01-31"), len("2024-01-31T12:00:00")
 	if len(text) < dateEnd || text[4] != '-' || text[7] != '-' {
-		return Moment{}, false
+		return Moment{}, nil, false
 	}
 
 	days, ok := daysOf(twoDigits(text)*100+twoDigits(text[2:]), twoDigits(text[5:]), twoDigits(text[8:]))
 	at := Moment{Type: message.TypeDate, Seconds: days * secondsPerDay}
 	if len(text) < clockEnd || !ok {
-		return at, ok && len(text) == dateEnd
+		return at, nil, ok && len(text) == dateEnd
 	}
 
 	seconds, nanos, zone, ok := cutClock(text[dateEnd+1:])
@@ -67,10 +98,10 @@ func ParseISO(text []byte) (Moment, bool) {
 	case "Z", "+00", "+00:00":
 		at.Type = message.TypeInstant
 	default:
-		return at, false
+		rest = zone
 	}
 
-	return at, ok && (text[dateEnd] == 'T' || text[dateEnd] == ' ')
+	return at, rest, ok && (text[dateEnd] == 'T' || text[dateEnd] == ' ')
 }
 
 // notDigits is too large for any part of a date.

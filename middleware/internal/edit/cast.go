@@ -111,6 +111,10 @@ func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
 		return c.appendInterval(dst, m)
 	}
 
+	if out, ok := appendUsual(dst, m.value, m.column, to); ok {
+		return out, nil
+	}
+
 	if value, err := c.converter.Convert(m.value, m.column, to); err == nil {
 		if out, ok := appendTyped(dst, value, to.Type); ok {
 			return out, nil
@@ -123,6 +127,79 @@ func (c *caster) appendValue(dst []byte, m match) ([]byte, error) {
 	}
 
 	return dst, fmt.Errorf("can't be converted to %s exactly%s", c.config.Types[m.rule].Value, hint)
+}
+
+// appendUsual converts the usual spellings as the converter does. It returns false for all that needs the converter.
+func appendUsual(dst, value []byte, from, to *message.Column) (_ []byte, ok bool) {
+	if isMoment(to.Type) {
+		at, offset, ok := usualMoment(value, from)
+		if _, isExact := at.In(to); !ok || !isExact || offset != 0 && to.Type != message.TypeInstant {
+			return dst, false
+		}
+
+		return appendMoment(dst, to.Type, at.Seconds, at.Nanos), true
+	}
+
+	if !isPlainText(from) || from != nil && from.Notation != nil && (from.Notation.DecimalComma || from.Notation.AmbiguousPoint) {
+		return dst, false
+	}
+
+	if value[0] == '"' {
+		value = value[1 : len(value)-1]
+	}
+
+	if to.Type == message.TypeBool {
+		ok = string(value) == "true" || string(value) == "false"
+	} else {
+		value, ok = usualNumber(value, to)
+	}
+
+	if !ok {
+		return dst, false
+	}
+
+	return append(dst, value...), true
+}
+
+// usualNumber returns the part of a text that is its number in a column, if the text needs no other change.
+func usualNumber(text []byte, to *message.Column) (_ []byte, ok bool) {
+	const exactDigits, plainFloatDigits = 15, 6 // a longer float gets an exponent
+
+	unsigned := bytes.TrimPrefix(text, []byte("-"))
+	whole := countDigits(unsigned)
+	places := 0
+	if whole < len(unsigned) && unsigned[whole] == '.' {
+		places = countDigits(unsigned[whole+1:])
+	}
+
+	// Of the numbers that begin with 0, these are left out: 007, -0, and 0.00001, which gets an exponent as a float.
+	if whole == 0 || len(unsigned) != whole+min(places, 1)+places || whole+places > exactDigits ||
+		unsigned[0] == '0' && (whole > 1 || len(unsigned) < len(text) || bytes.HasPrefix(unsigned, []byte("0.0000"))) {
+		return nil, false
+	}
+
+	switch to.Type {
+	case message.TypeInt:
+		return text, places == 0
+	case message.TypeDecimal:
+		return text, to.Size == 0 || places <= to.Scale && whole <= to.Size-to.Scale
+	case message.TypeFloat:
+		if places > 0 {
+			text = bytes.TrimSuffix(bytes.TrimRight(text, "0"), []byte("."))
+		}
+
+		return text, whole <= plainFloatDigits
+	}
+
+	return nil, false
+}
+
+func countDigits(text []byte) (count int) {
+	for count < len(text) && text[count]-'0' <= 9 {
+		count++
+	}
+
+	return count
 }
 
 var errNoInterval = errors.New(`is neither a duration with a known unit, nor a text such as "2 days 00:01:30"`)

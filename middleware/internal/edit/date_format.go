@@ -24,6 +24,7 @@ type dateFormat struct {
 type dateItem struct {
 	text   string
 	letter byte // 0 for other text
+	number int  // the index of a directive without a flag in paddedLetters, or -1
 }
 
 var (
@@ -35,6 +36,8 @@ var (
 const (
 	parsedLetters    = "YymdejHIMSfpbBaAz"
 	formattedLetters = parsedLetters + "ZGVu"
+	// paddedLetters are the common ones. They are written without package strftime, which parses its format each time.
+	paddedLetters = "YmdHMS"
 )
 
 func compileDateFormat(text, letters string) (f dateFormat, err error) {
@@ -46,11 +49,11 @@ func compileDateFormat(text, letters string) (f dateFormat, err error) {
 	for _, item := range dateItemPattern.FindAllString(dateShorthands.Replace(text), -1) {
 		switch letter := item[len(item)-1]; {
 		case item == "%%", item[0] != '%':
-			f.items = append(f.items, dateItem{text: strings.TrimPrefix(item, "%")})
+			f.items = append(f.items, dateItem{text: strings.TrimPrefix(item, "%"), number: -1})
 		case strings.IndexByte(letters, letter) < 0:
 			return f, fmt.Errorf("%s is not supported (use %%%s)", item, strings.Join(strings.Split(letters, ""), " %"))
 		default:
-			f.items, f.letters = append(f.items, dateItem{item, letter}), f.letters+string(letter)
+			f.items, f.letters = append(f.items, dateItem{item, letter, strings.IndexByte(paddedLetters, item[1])}), f.letters+string(letter)
 		}
 	}
 
@@ -78,13 +81,23 @@ func (f *dateFormat) appendText(dst []byte, t time.Time) []byte {
 		return t.AppendFormat(dst, time.RFC3339Nano)
 	}
 
-	for _, item := range f.items {
-		switch item.letter {
-		case 0:
+	year, month, day := t.Date()
+	hour, minute, second := t.Clock()
+	numbers := [len(paddedLetters)]int{year, int(month), day, hour, minute, second}
+
+	for i := range f.items {
+		switch item := &f.items[i]; {
+		case item.letter == 0 && len(item.text) == 1:
+			dst = append(dst, item.text[0])
+		case item.letter == 0:
 			dst = append(dst, item.text...)
-		case 'f':
+		case item.number > 0:
+			dst = appendPair(dst, numbers[item.number])
+		case item.number == 0 && year >= 0 && year <= 9999:
+			dst = appendPair(appendPair(dst, year/100), year%100)
+		case item.letter == 'f':
 			dst = appendFraction(dst, t, item.text)
-		case 'e': // %-e has always been padded too
+		case item.letter == 'e': // %-e has always been padded too
 			dst = strftime.AppendFormat(dst, "%e", t)
 		default:
 			dst = strftime.AppendFormat(dst, item.text, t)
@@ -92,6 +105,10 @@ func (f *dateFormat) appendText(dst []byte, t time.Time) []byte {
 	}
 
 	return dst
+}
+
+func appendPair(dst []byte, number int) []byte {
+	return append(dst, '0'+byte(number)/10, '0'+byte(number)%10)
 }
 
 // appendFraction writes %f and its variants as expressions do.

@@ -41,6 +41,10 @@ func (z *Zone) load() (err error) {
 
 // resolve returns when the zone's clocks show the time of clock.
 func (z *Zone) resolve(clock time.Time) (time.Time, error) {
+	if z.location == time.UTC {
+		return clock, nil
+	}
+
 	before, after, exists := timetext.Resolve(clock, z.location)
 	switch {
 	case before.Equal(after):
@@ -66,6 +70,34 @@ var exactInstant = &message.Column{Type: message.TypeInstant, Scale: nanoDigits}
 
 // readISO reads ISO 8601, and the dates of a typed input. A local time is returned as if it were in UTC.
 func (d *dateReader) readISO(m match) (t time.Time, isLocal, ok bool) {
+	if at, _, ok := usualMoment(m.value, m.column); ok {
+		return time.Unix(at.Seconds, at.Nanos).UTC(), at.Type != message.TypeInstant, true
+	}
+
+	return d.readAnyISO(m)
+}
+
+// usualMoment reads a time such as 2020-01-01T00:00:30Z as the converter does. It returns false for all that needs the converter.
+func usualMoment(value []byte, from *message.Column) (at scalar.Moment, offset int64, ok bool) {
+	if value[0] != '"' || !isPlainText(from) && !(isMoment(from.Type) && from.Spelling == message.SpellingPlain) {
+		return at, 0, false
+	}
+
+	at, offset, ok = scalar.ParseZonedISO(value[1 : len(value)-1])
+	if from != nil && from.Type == message.TypeInstant {
+		at.Type = message.TypeInstant
+	}
+
+	return at, offset, ok
+}
+
+// isPlainText reports whether the strings of a column mean what they mean without one, unless they are empty or in the notation of a file.
+func isPlainText(from *message.Column) bool {
+	return from == nil || (from.Type == message.TypeUnknown || from.Type == message.TypeText) &&
+		(from.Spelling == message.SpellingPlain || from.Spelling == message.SpellingCell)
+}
+
+func (d *dateReader) readAnyISO(m match) (t time.Time, isLocal, ok bool) {
 	value, err := d.converter.Convert(m.value, m.column, exactInstant)
 	if err != nil || value.Type != message.TypeInstant && value.Type != message.TypeTimestamp {
 		return t, false, false

@@ -69,6 +69,10 @@ func (c *hashConfig) open(w worker) connectors.Middleware {
 
 // readBytes is read, except that it decodes binary values. Each input spells them in its own way.
 func (t *textReader) readBytes(m match) []byte {
+	if m.value[0] == '"' && isPlainText(m.column) {
+		return textOf(&t.buffer, m.value)
+	}
+
 	if value, err := t.converter.Read(m.value, m.column); err == nil && value.Type == message.TypeBytes {
 		return value.Text
 	}

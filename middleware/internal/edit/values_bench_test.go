@@ -7,11 +7,10 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// BenchmarkValue converts 100 values in each record, so that the record itself costs little. The step mask shows that cost.
+// BenchmarkValue converts 100 values in each record, so that the record itself costs little.
 func BenchmarkValue(b *testing.B) {
 	const values = 100
 	for _, c := range []struct{ step, value string }{
-		{`mask: "a[*]"`, `true`},
 		{`hash: "a[*]"`, `"ada17@example.com"`},
 		{`format_date: {fields: "a[*]", format: "%d.%m.%Y %H:%M"}`, `"2020-01-01T00:00:30Z"`},
 		{`format_date: {fields: "a[*]", timezone: Europe/Berlin}`, `"2020-01-01 00:00:30.5+02:00"`},
@@ -28,7 +27,7 @@ func BenchmarkValue(b *testing.B) {
 			payload := []byte(`{"a":[` + strings.Repeat(c.value+",", values-1) + c.value + `]}`)
 
 			for b.ReportAllocs(); b.Loop(); {
-				batch.Reset()
+				batch.Clear()
 				if batch.Append(payload, 0, 1); steps.run(batch) != nil || len(steps.log.String()) > 0 {
 					b.Fatal("the value was not converted")
 				}
