@@ -15,6 +15,9 @@
 // results.tar.gz has each example and documented route of the release, and what its mqbctl wrote for the same
 // untidy records. The present build must write the same, unless exceptions.txt lists the new result. Each route
 // starts without state. not-run.txt lists the routes that can't be run, with the reasons.
+//
+// Generated chains of steps have no recording. They run with the program of the last release and with the present
+// one, which must give the same records, dead letters, errors and counters.
 package release
 
 import (
@@ -101,7 +104,12 @@ func programPath(t *testing.T, program string) string {
 // runProgram runs mqbd or mqbctl in dir, which is also its home. It inherits no variables.
 func runProgram(t *testing.T, dir string, env []string, program string, args ...string) outcome {
 	t.Helper()
-	path := programPath(t, program)
+	return runPath(t, dir, env, programPath(t, program), args...)
+}
+
+// runPath is runProgram for a program of any build.
+func runPath(t *testing.T, dir string, env []string, path string, args ...string) outcome {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 
@@ -111,7 +119,7 @@ func runProgram(t *testing.T, dir string, env []string, program string, args ...
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	var exit *exec.ExitError
 	if err := cmd.Run(); ctx.Err() != nil || err != nil && !errors.As(err, &exit) {
-		t.Fatalf("%s %q did not end: %v\n%s", program, args, err, &stderr)
+		t.Fatalf("%s %q did not end: %v\n%s", path, args, err, &stderr)
 	}
 
 	return outcome{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}

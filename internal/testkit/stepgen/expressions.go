@@ -63,7 +63,7 @@ func (c *chainMaker) textExpression(depth int) string {
 
 	return c.expand(depth, "upper(<text>)", "upper(<text>)", "lower(<text>)", "lower(<text>)", "trim(<text>)", "left(<text>, 3)", `(<text> + " " + <text>)`,
 		`concat(<text>, "-", <number>)`, `replace(<text>, "a", '"')`, "string(<number>)", "type(<any>)", `(<text> ?? "none")`, `split(<text>, "@")[0]`,
-		"`${<text>}: ${<number>}`", `(<condition> ? <text> : "no")`, `d(<time>).format("%Y-%m")`)
+		"`${<any>}: ${<number>}`", `(<condition> ? <text> : "no")`, `d(<time>).format("%Y-%m")`)
 }
 
 // condition returns a test that most ordinary records pass.
