@@ -6,6 +6,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/expr"
+	"github.com/mqbridge/mqb/internal/joined"
 	"github.com/mqbridge/mqb/internal/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -149,6 +151,24 @@ func (m *filter) Process(_ context.Context, b *message.Batch) error {
 		return keep
 	})
 	return bad.AsError()
+}
+
+// Joins implements joined.Step.
+func (m *filter) Joins() bool {
+	return m.selector == nil && m.rejectsTruncate == nil && !expr.NeedsBatch(m.expression, nil, nil)
+}
+
+// ProcessRecord implements joined.Step.
+func (m *filter) ProcessRecord(record *joined.Record) (stays bool, err error) {
+	stays, err = expr.Message{Batch: record.Batch, Index: record.Index, Edited: &record.Object}.Match(m.expression)
+	switch {
+	case m.drop:
+		return stays, nil
+	case err != nil && m.stop:
+		return false, joined.ErrDeclined
+	}
+
+	return stays, err
 }
 
 func (*filter) Close() error { return nil }

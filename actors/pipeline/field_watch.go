@@ -62,6 +62,11 @@ func (w *FieldWatch) eachUnseen(visit func(*watchedField)) {
 	}
 }
 
+// isComplete reports whether all fields have occurred.
+func (w *FieldWatch) isComplete() bool {
+	return w == nil || !slices.ContainsFunc(w.fields, func(field *watchedField) bool { return !field.isSeen.Load() })
+}
+
 // Missing returns the fields that have not occurred.
 func (w *FieldWatch) Missing() (missing []lease.MissingField) {
 	w.eachUnseen(func(field *watchedField) {

@@ -91,6 +91,7 @@ func (r *refuser) awaitRoom(ctx context.Context, chain []connectors.Middleware, 
 func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, from int, it *item, pass passOn, turn heldTurn) (stop error) {
 	defer turn.release()
 
+	joinsFrom := from // steps before it have declined to work on this batch together
 	for i := from; i < len(chain); i++ {
 		if err := r.passPortions(ctx, chain, i, it, pass); err != nil {
 			return err
@@ -102,6 +103,15 @@ func (r *refuser) runChain(ctx context.Context, chain []connectors.Middleware, f
 
 		middleware, count := turn.takeFor(ctx, chain[i]), r.entries.Counts.ofMiddleware(i)
 		count.enter(it.batch)
+		if i >= joinsFrom {
+			var isDone bool
+			var err error
+			if joinsFrom, isDone, err = r.runJoined(chain, i, it, &turn); isDone {
+				i, stop = joinsFrom-1, cmp.Or(err, stop)
+				continue
+			}
+		}
+
 		cut, err := r.processPortion(ctx, middleware, it.batch, pass != nil)
 		if err != nil || cut != nil || r.aside != nil || !beginsPure(chain[i+1:]) { // what follows may wait
 			turn.release()

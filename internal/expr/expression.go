@@ -19,15 +19,16 @@ import (
 // operators return an error for values of the wrong type.
 // Immutable and safe for concurrent use.
 type Expression struct {
-	emit    emitFunc
-	payload bool
-	keyText bool // it reads the key as text
-	varies  bool
-	lineage Lineage
-	origins origins
-	reads   Origin
-	source  string
-	warning *mixWarning
+	emit     emitFunc
+	payload  bool
+	keyText  bool // it reads the key as text
+	readsRow bool
+	varies   bool
+	lineage  Lineage
+	origins  origins
+	reads    Origin
+	source   string
+	warning  *mixWarning
 }
 
 // emitFunc appends the JSON text of a value.
@@ -59,7 +60,7 @@ func compileExpression(parser *expressionParser) (*Expression, error) {
 
 	return &Expression{
 		emit: emit, payload: c.usesPayload(), keyText: slices.ContainsFunc(c.fields, programField.isPlainKey), varies: varies(root),
-		lineage: lineage, origins: origins, reads: reads, source: parser.source, warning: c.warning,
+		lineage: lineage, origins: origins, reads: reads, source: parser.source, warning: c.warning, readsRow: slices.ContainsFunc(c.fields, programField.isRow),
 	}, nil
 }
 
@@ -73,12 +74,15 @@ func (x *Expression) Varies() bool { return x.varies }
 // UsesPayload, the payload must be valid JSON. After an error, the bytes after the old
 // length of dst are undefined.
 func (x *Expression) Append(dst, payload []byte, b *message.Batch, i int) ([]byte, error) {
-	if x.keyText && !utf8.Valid(b.Key(i)) {
+	return x.appendResult(dst, evalInput{b: b, i: i}, payload)
+}
+
+func (x *Expression) appendResult(dst []byte, in evalInput, payload []byte) ([]byte, error) {
+	if x.keyText && !utf8.Valid(in.b.Key(in.i)) {
 		return dst, errBinaryKey
 	}
 
-	in := evalInput{b: b, i: i}
-	if x.payload {
+	if x.payload && in.object == nil {
 		in.payload = strings.TrimSpace(stringView(payload))
 		if len(in.payload) < 2 || in.payload[0] != '{' {
 			return dst, jsontext.HintAtParse(errNotObject, payload)

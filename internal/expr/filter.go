@@ -111,11 +111,14 @@ var errNotObject = errors.New("the payload is not a JSON object")
 
 // Match evaluates the expression for message i of b.
 func (f *Filter) Match(b *message.Batch, i int) (bool, error) {
-	in := evalInput{b: b, i: i}
-	if f.payload {
-		in.payload = strings.TrimSpace(stringView(b.Payload(i)))
+	return Message{Batch: b, Index: i}.Match(f)
+}
+
+func (f *Filter) match(in evalInput, payload []byte) (bool, error) {
+	if f.payload && in.object == nil {
+		in.payload = strings.TrimSpace(stringView(payload))
 		if !strings.HasPrefix(in.payload, "{") || !jsontext.Valid(bytesOf(in.payload)) {
-			return false, jsontext.HintAtParse(errNotObject, b.Payload(i))
+			return false, jsontext.HintAtParse(errNotObject, payload)
 		}
 	}
 

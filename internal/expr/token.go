@@ -292,12 +292,30 @@ func (t *Token) appendPlain(dst []byte, b *message.Batch, i int, o RenderOptions
 		return dst, false
 	}
 
+	return t.appendFound(dst, &v, o), true
+}
+
+// appendField is appendText for a payload token whose field has been looked up.
+func (t *Token) appendField(dst []byte, v gjson.Result, o RenderOptions) ([]byte, bool) {
+	switch {
+	case v.Type == gjson.Null:
+		return dst, false
+	case !t.Base64:
+		return t.appendFound(dst, &v, o), true
+	}
+
+	o.JSON = false
+
+	return encodeBase64(t.appendFound(dst, &v, o), len(dst)), true
+}
+
+func (t *Token) appendFound(dst []byte, v *gjson.Result, o RenderOptions) []byte {
 	escape := o.JSON && !t.Raw
 	switch {
 	case v.Type == gjson.String && escape:
-		return appendEscaped(dst, v.Str), true
+		return appendEscaped(dst, v.Str)
 	case v.Type == gjson.String:
-		return append(dst, v.Str...), true
+		return append(dst, v.Str...)
 	}
 
 	out := jsontext.AppendCompact(dst, bytesOf(v.Raw))
@@ -309,7 +327,7 @@ func (t *Token) appendPlain(dst []byte, b *message.Batch, i int, o RenderOptions
 		out = slices.Delete(jsontext.AppendEscaped(out, out[len(dst):]), len(dst), len(out))
 	}
 
-	return out, true
+	return out
 }
 
 // stringView returns b as a string without a copy. It changes when b changes.

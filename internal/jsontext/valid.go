@@ -64,10 +64,12 @@ type checker struct {
 	open  uint64
 	depth int
 	outer []uint64
+	// around counts the levels outside of the value, for MaxDepth.
+	around int
 }
 
 func (c *checker) push(object uint64) bool {
-	if c.depth == MaxDepth {
+	if c.around+c.depth == MaxDepth {
 		return false
 	}
 

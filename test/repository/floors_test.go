@@ -16,7 +16,7 @@ import (
 // packages inside it, unless a higher floor lists them.
 var floors = [][]string{
 	{"access", "auth", "bottleneck", "cause", "cgroup", "codec", "codestep", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "kafkatopic", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "unicode15", "version", "wait", "wording"},
-	{"combine", "fault", "growth", "memory", "message", "panics", "recordname", "throttle"},
+	{"combine", "fault", "growth", "joined", "memory", "message", "panics", "recordname", "throttle"},
 	{"breaker", "copycheck", "displaced", "expr", "mirrorloop", "remedy", "removal", "route", "sqllex", "steppath"},
 	{"convert", "dial", "reads", "routecheck", "urltemplate"},
 	{"db", "sqlconns"},

@@ -119,8 +119,10 @@ func (w *worker) warn(subject, text string) {
 
 // refuse adds message i to the bad ones, which may be nil so far.
 func (w *worker) refuse(bad []connectors.RowError, i int, err error) []connectors.RowError {
-	return append(bad, connectors.RowError{Index: i, Err: fmt.Errorf("%s: %w", w.stage.name, err)})
+	return append(bad, connectors.RowError{Index: i, Err: w.named(err)})
 }
+
+func (w *worker) named(err error) error { return fmt.Errorf("%s: %w", w.stage.name, err) }
 
 func rowsError(bad []connectors.RowError) error {
 	if bad == nil {

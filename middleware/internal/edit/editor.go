@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/internal/growth"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/wording"
@@ -33,6 +34,8 @@ type record struct {
 	index   int
 	payload []byte // a valid object or list, without space around it
 	plan    *plan
+	// edited replaces the message's payload while the step is joined with its neighbors, and is nil otherwise.
+	edited *jsontext.Object
 	// isLenient makes a value null if it can't be converted. That is for values that no output stores:
 	// the old ones of an update, and the placeholders of a delete.
 	isLenient bool
@@ -48,13 +51,25 @@ type record struct {
 
 // load begins the work on message i.
 func (r *record) load(b *message.Batch, i int) error {
-	payload, row := r.bodiless.Payload(b, i), b.Row(i)
-	r.batch, r.index, r.payload, r.isInKey = b, i, bytes.TrimSpace(payload), false
+	row := b.Row(i)
+	r.begin(b, i, nil)
 	r.isLenient = row.Op == message.OpDelete && row.Table != nil && !row.Table.FullBefore
+
+	return r.setPayload(r.bodiless.Payload(b, i))
+}
+
+func (r *record) begin(b *message.Batch, i int, edited *jsontext.Object) {
+	r.batch, r.index, r.edited, r.payload, r.isInKey, r.isLenient = b, i, edited, nil, false, false
 	clear(r.found)
 	clear(r.editedInside)
+}
 
-	if !r.takesText && (!jsontext.Valid(payload) || !isContainer(r.payload)) {
+func (r *record) message() expr.Message {
+	return expr.Message{Batch: r.batch, Index: r.index, Edited: r.edited}
+}
+
+func (r *record) setPayload(payload []byte) error {
+	if r.payload = bytes.TrimSpace(payload); !r.takesText && (!jsontext.Valid(payload) || !isContainer(r.payload)) {
 		return jsonfield.NotAnObject(payload)
 	}
 
@@ -96,6 +111,9 @@ type editor struct {
 	operation operation
 	fields    []string
 	onMissing string
+	// members is the operation if it can be joined with its neighbors.
+	members memberOperation
+	reach   reach
 
 	record record
 	rows   rowEditor
@@ -108,6 +126,10 @@ type editor struct {
 func newEditor(w worker, op operation, fields []string, onMissing string) *editor {
 	e := &editor{worker: w, operation: op, fields: fields, onMissing: onMissing, rows: newRowEditor(w, op, len(fields))}
 	e.record.found, e.record.bodiless = make([]bool, len(fields)), w.stage.bodiless
+	if e.members, _ = op.(memberOperation); e.members != nil && w.stage.path == nil {
+		e.reach = e.members.reach()
+	}
+
 	if onMissing == onWarn && !w.isSpare {
 		e.seen = make([]bool, len(fields))
 	}
@@ -176,12 +198,18 @@ func (e *editor) editMessage(dst []byte, b *message.Batch, i, limit int) ([]byte
 	}
 
 	out = oneLine(out, len(dst))
-	if hasNewKey := e.rows.describe(r, out[len(dst):]); r.isInKey && !hasNewKey && !e.hasWarnedOfKey {
-		e.hasWarnedOfKey = true
-		e.warn("key has value", "the key of a message still contains the value of a field (add set_key or remove_key, and remove_metadata if the metadata repeats it)")
+	if hasNewKey := e.rows.describe(r, out[len(dst):]); r.isInKey && !hasNewKey {
+		e.warnOfKey()
 	}
 
 	return out, nil
+}
+
+func (e *editor) warnOfKey() {
+	if !e.hasWarnedOfKey {
+		e.hasWarnedOfKey = true
+		e.warn("key has value", "the key of a message still contains the value of a field (add set_key or remove_key, and remove_metadata if the metadata repeats it)")
+	}
 }
 
 // checkMissing applies on_missing. A change may lack fields that its row has.

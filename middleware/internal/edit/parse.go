@@ -184,12 +184,12 @@ func (p *textParser) apply(dst []byte, r *record) ([]byte, error) {
 	}
 
 	if p.source.copies != nil {
-		if value, _ := p.evaluator.asJSON(&p.source, r.batch, r.index); value != nil && isNull(value) {
+		if value, _ := p.evaluator.asJSON(&p.source, r.message()); value != nil && isNull(value) {
 			return p.appendNulls(dst, r.payload)
 		}
 	}
 
-	text, ok := p.evaluator.render(&p.source, r.batch, r.index)
+	text, ok := p.evaluator.render(&p.source, r.message())
 	err := errNoValue
 	if ok {
 		err = p.parse(text)

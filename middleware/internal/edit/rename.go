@@ -155,6 +155,14 @@ func (n *renamer) apply(dst []byte, r *record) ([]byte, error) {
 	return out, err
 }
 
+func (n *renamer) reach() reach {
+	if slices.ContainsFunc(n.renames, func(rename renaming) bool { return rename.isMove }) {
+		return needsText
+	}
+
+	return n.walker.reach()
+}
+
 // mustClear reports whether an update's JSON column lacks a field that becomes a column of its own.
 // Without a null, the output would keep that column's old value.
 func (n *renamer) mustClear(rename *renaming, r *record, result []byte) bool {

@@ -7,7 +7,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/internal/fieldpath"
+	"github.com/mqbridge/mqb/internal/joined"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/internal/lists"
 	"github.com/mqbridge/mqb/route"
@@ -96,13 +98,9 @@ func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
 	s.putter.gauge = &r.gauge
 	out := append(dst, r.payload...)
 	for k := range s.sources {
-		value, err := s.evaluator.asJSON(&s.sources[k], r.batch, r.index)
-		if err != nil && !r.isLenient {
-			return out, cause.InField(s.targets[k].text, fmt.Errorf("field %s: %w", s.targets[k].text, s.inputs.Explain(r.batch, r.index, err)))
-		}
-
-		if r.found[k] = value != nil; value == nil || err != nil {
-			value = null
+		value, err := s.compute(k, r)
+		if err != nil {
+			return out, err
 		}
 
 		if s.isLeftOut(k, r) {
@@ -113,6 +111,55 @@ func (s *setter) apply(dst []byte, r *record) ([]byte, error) {
 	}
 
 	return out, nil
+}
+
+// compute returns the value of target k, which is valid until the next call.
+func (s *setter) compute(k int, r *record) ([]byte, error) {
+	value, err := s.evaluator.asJSON(&s.sources[k], r.message())
+	if err != nil && !r.isLenient {
+		return nil, cause.InField(s.targets[k].text, fmt.Errorf("field %s: %w", s.targets[k].text, s.inputs.Explain(r.batch, r.index, err)))
+	}
+
+	if r.found[k] = value != nil; value == nil || err != nil {
+		return null, nil
+	}
+
+	return value, nil
+}
+
+func (s *setter) reach() reach {
+	switch {
+	case slices.ContainsFunc(s.sources, func(s source) bool { return expr.NeedsBatch(nil, s.expression, s.template) }):
+		return needsBatch
+	case slices.ContainsFunc(s.targets, func(t target) bool { return len(t.nested) > 1 || t.nested[0].isAny }):
+		return needsText
+	}
+
+	return needsMembers
+}
+
+func (s *setter) applyToMembers(object *jsontext.Object, r *record) error {
+	for k := range s.targets {
+		value, err := s.compute(k, r)
+		if err != nil {
+			return err
+		}
+
+		to := &s.targets[k].nested[0]
+		at := object.Before(object.Len(), to.name)
+		if at < 0 {
+			object.Add(to.quoted, value)
+		}
+
+		for ; at >= 0; at = object.Before(at, to.name) {
+			dst, _ := object.Draft(at)
+			if object.Replace(at, append(dst, value...)); len(dst) > joined.MaxRecordBytes {
+				return joined.ErrDeclined
+			}
+		}
+	}
+
+	return nil
 }
 
 // isLeftOut reports whether a value copies or extends a column that an update has left out. Then the result

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/mqbridge/mqb/internal/expr"
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -170,23 +171,22 @@ func newEvaluator(w worker, sources ...source) evaluator {
 }
 
 // asJSON needs a valid payload. It returns nil if a template lacks a value.
-func (e *evaluator) asJSON(s *source, b *message.Batch, i int) (value []byte, err error) {
+func (e *evaluator) asJSON(s *source, m expr.Message) (value []byte, err error) {
 	switch {
 	case s.constant != nil:
 		return s.constant, nil
 	case s.expression != nil:
-		e.value, err = s.expression.Append(e.value[:0], b.Payload(i), b, i)
+		e.value, err = m.AppendResult(e.value[:0], s.expression)
 		return e.value, err
 	case s.copies != nil, s.template.IsRow():
-		copied, _ := s.template.Value(b, i, e.identity)
-		if e.value = append(e.value[:0], copied.Raw...); len(e.value) == 0 {
+		if e.value = append(e.value[:0], m.Value(s.template, e.identity).Raw...); len(e.value) == 0 {
 			return nil, nil
 		}
 
 		return e.value, nil
 	}
 
-	text, ok := e.render(s, b, i)
+	text, ok := e.render(s, m)
 	if !ok {
 		return nil, nil
 	}
@@ -206,9 +206,10 @@ func (e *evaluator) asJSON(s *source, b *message.Batch, i int) (value []byte, er
 
 // asText returns false for a value that is missing or null.
 func (e *evaluator) asText(s *source, b *message.Batch, i int) (text []byte, ok bool, err error) {
+	m := expr.Message{Batch: b, Index: i}
 	switch {
 	case s.template != nil:
-		text, ok = e.render(s, b, i)
+		text, ok = e.render(s, m)
 		return text, ok, nil
 	case s.expression == nil || !s.expression.UsesPayload():
 	case hasNoFields(b, i):
@@ -217,7 +218,7 @@ func (e *evaluator) asText(s *source, b *message.Batch, i int) (text []byte, ok 
 		return nil, false, jsontext.HintAtParse(errNotJSON, b.Payload(i))
 	}
 
-	value, err := e.asJSON(s, b, i)
+	value, err := e.asJSON(s, m)
 	if err != nil || isNull(value) {
 		return nil, false, err
 	}
@@ -225,8 +226,8 @@ func (e *evaluator) asText(s *source, b *message.Batch, i int) (text []byte, ok 
 	return textOf(&e.text, value), true, nil
 }
 
-func (e *evaluator) render(s *source, b *message.Batch, i int) (text []byte, ok bool) {
-	if e.text, ok = s.template.Append(e.text[:0], b, i, route.RenderOptions{Identity: e.identity}); e.text == nil {
+func (e *evaluator) render(s *source, m expr.Message) (text []byte, ok bool) {
+	if e.text, ok = m.AppendText(e.text[:0], s.template, route.RenderOptions{Identity: e.identity}); e.text == nil {
 		e.text = []byte{} // an empty key is still a key
 	}
 
