@@ -153,9 +153,13 @@ func (m *filter) Process(_ context.Context, b *message.Batch) error {
 	return bad.AsError()
 }
 
-// Joins implements joined.Step.
-func (m *filter) Joins() bool {
-	return m.selector == nil && m.rejectsTruncate == nil && !expr.NeedsBatch(m.expression, nil, nil)
+// JoinedStep implements joined.Joiner.
+func (m *filter) JoinedStep() joined.Step {
+	if m.selector != nil || m.rejectsTruncate != nil || expr.NeedsBatch(m.expression, nil, nil) {
+		return nil
+	}
+
+	return m
 }
 
 // ProcessRecord implements joined.Step.

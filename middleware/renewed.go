@@ -5,6 +5,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/joined"
 	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/message"
 )
@@ -55,6 +56,9 @@ type renewingStep struct {
 
 // GrowthMeter implements growth.Metered.
 func (s *renewingStep) GrowthMeter() *growth.Meter { return growth.MeterOf(s.Middleware) }
+
+// JoinedStep implements joined.Joiner. Large records are never joined.
+func (s *renewingStep) JoinedStep() joined.Step { return joined.StepOf(s.Middleware) }
 
 // Process implements connectors.Middleware. If no new worker opens, the old one continues.
 func (s *renewingStep) Process(ctx context.Context, b *message.Batch) error {

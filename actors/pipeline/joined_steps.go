@@ -52,13 +52,8 @@ func (r *refuser) runJoined(chain []connectors.Middleware, first int, it *item, 
 // the batch, such as an Aside, can't follow another one.
 func (r *refuser) appendJoined(steps []joined.Step, chain []connectors.Middleware, first int) []joined.Step {
 	for i := first; i < len(chain) && r.aside == nil; i++ {
-		middleware := chain[i]
-		if pure, ok := middleware.(*pureStep); ok {
-			middleware = pure.Middleware
-		}
-
-		step, ok := middleware.(joined.Step)
-		if count := r.entries.Counts.ofMiddleware(i); !ok || !step.Joins() || i > first && count != nil && !count.Fields.isComplete() {
+		step, count := joined.StepOf(chain[i]), r.entries.Counts.ofMiddleware(i)
+		if step == nil || i > first && count != nil && !count.Fields.isComplete() {
 			break
 		}
 

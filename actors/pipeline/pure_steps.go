@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/joined"
 	"github.com/mqbridge/mqb/internal/spare"
 	"github.com/mqbridge/mqb/internal/throttle"
 	"github.com/mqbridge/mqb/message"
@@ -35,6 +36,9 @@ func (s *pureStep) Process(ctx context.Context, batch *message.Batch) error {
 
 	return s.Middleware.Process(ctx, batch)
 }
+
+// JoinedStep implements joined.Joiner. Its caller holds the turn.
+func (s *pureStep) JoinedStep() joined.Step { return joined.StepOf(s.Middleware) }
 
 // beginsPure reports whether a chain has a first step, and that is pure.
 func beginsPure(chain []connectors.Middleware) bool {

@@ -16,10 +16,23 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// Step is a middleware that can work on single records.
+// Joiner is a middleware that can work on single records. A wrapper that doesn't pass the method on gets whole batches.
+type Joiner interface {
+	// JoinedStep returns nil if the middleware needs its next batch whole.
+	JoinedStep() Step
+}
+
+// StepOf returns the Step of a middleware for its next batch, or nil.
+func StepOf(middleware any) Step {
+	if joiner, ok := middleware.(Joiner); ok {
+		return joiner.JoinedStep()
+	}
+
+	return nil
+}
+
+// Step is a middleware while it is joined with its neighbors.
 type Step interface {
-	// Joins reports whether it can do so for the next batch.
-	Joins() bool
 	// ProcessRecord does what Process does with a record, but must not change its batch. An error refuses the
 	// record, which must then be as it was. If the route stops at a bad record, the error must be ErrDeclined.
 	ProcessRecord(record *Record) (stays bool, err error)
@@ -47,7 +60,7 @@ const (
 
 // Pass has the outcomes for one batch.
 type Pass struct {
-	record   Record
+	record   *Record // apart from the rest, since an idle step may still point to it
 	outcomes []outcome // for each message that the batch still has
 	texts    []byte
 	removals []int // how many records each step removes
@@ -71,7 +84,7 @@ type Refusal struct {
 }
 
 // Passes are shared, so an idle partition holds no buffers.
-var passes = sync.Pool{New: func() any { return new(Pass) }}
+var passes = sync.Pool{New: func() any { return &Pass{record: new(Record)} }}
 
 // Run returns nil if the steps must process the batch one after the other. Otherwise the caller calls Apply for
 // each step in turn, and then Finish.
@@ -106,7 +119,7 @@ func isPlain(batch *message.Batch) bool {
 
 // addOutcome takes the next record through the steps. It returns false if one declines.
 func (p *Pass) addOutcome(steps []Step, batch *message.Batch) bool {
-	record, i := &p.record, len(p.outcomes)
+	record, i := p.record, len(p.outcomes)
 	record.Batch, record.Index, record.Table, record.IsEdited = batch, i, batch.Row(i).Table, false
 	record.Object.Load(batch.Payload(i))
 

@@ -24,10 +24,14 @@ type memberOperation interface {
 	applyToMembers(object *jsontext.Object, r *record) error
 }
 
-var _ joined.Step = (*editor)(nil)
+// JoinedStep implements joined.Joiner. The step takes its first batch alone, to warn of the fields that this lacks.
+func (e *editor) JoinedStep() joined.Step {
+	if e.reach == needsBatch || e.seen != nil {
+		return nil
+	}
 
-// Joins implements joined.Step. The step takes its first batch alone, to warn of the fields that this lacks.
-func (e *editor) Joins() bool { return e.reach != needsBatch && e.seen == nil }
+	return e
+}
 
 // ProcessRecord implements joined.Step.
 func (e *editor) ProcessRecord(shared *joined.Record) (stays bool, err error) {
@@ -43,6 +47,8 @@ func (e *editor) ProcessRecord(shared *joined.Record) (stays bool, err error) {
 	} else {
 		err = e.editText(object)
 	}
+
+	r.batch = nil // an idle step must not keep a large batch alive
 
 	switch {
 	case r.gauge.hasGaps, err != nil && (e.stage.stops || errors.Is(err, joined.ErrDeclined)):
