@@ -185,6 +185,11 @@ func compareWithAlone(t *testing.T, steps []string, mode int, table *message.Tab
 		first += int64(len(payloads))
 	}
 
+	if mode == dropsThenStops { // joined steps have already seen the records after the cut, and may have warned of them
+		got.log.Reset()
+		want.log.Reset()
+	}
+
 	// Joined steps meet the causes of their warnings in another order.
 	lines := func(rig *stepRig) []string {
 		return slices.Concat(strings.Split(rig.seen.String(), "\n"), slices.Sorted(strings.Lines(rig.log.String())), []string{"end"})
