@@ -10,13 +10,13 @@ import (
 var commonExpressions = []string{
 	`price > 10 && country != "XX"`, `price * qty`, `number(price) * 1.19`, `price + qty - 1`, `price * qty > 100`, `(price ?? 0) * qty`,
 	`round(price * 1.19, 2)`, `round(price / 1.19, 2)`, `abs(price - 20)`, `upper(name)`, `upper(city)`, `lower(trim(name))`, `name + " " + city`,
-	"`${name}-${qty}`", `concat(name, qty)`, `startsWith(name, "A")`, `contains(lower(name), "da")`, `len(name) > 2`, `lower(country) == "de"`,
-	`lower(country) in ["at", "de"]`, `price * qty > 100 ? upper(name) : name + "!"`,
+	"`${name}-${qty}`", `concat(name, qty)`, `startsWith(name, "A")`, `contains(lower(name), "da")`, `len(name) > 2`, `len(tags) > 1`, `lower(country) == "de"`,
+	`lower(country) in ["at", "de"]`, `contains(tags, "b")`, `price * qty > 100 ? upper(name) : name + "!"`,
 }
 
 var commonRecords = []struct{ name, payload string }{
-	{"json", `{"price":19.99,"qty":3,"name":"Ada","country":"DE","city":"Köln"}`},
-	{"csv", `{"price":"19.99","qty":"3","name":"Ada","country":"DE","city":"Köln"}`},
+	{"json", `{"price":19.99,"qty":3,"name":"Ada","country":"DE","city":"Köln","tags":["a","b"]}`},
+	{"csv", `{"price":"19.99","qty":"3","name":"Ada","country":"DE","city":"Köln","tags":"a b"}`},
 }
 
 func BenchmarkExpression(b *testing.B) {

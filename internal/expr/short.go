@@ -24,9 +24,9 @@ type shortWay struct {
 // shortFunc returns false to decline. texts is nil unless the expression makes texts.
 type shortFunc func(in evalInput, texts *textScratch) (v shortValue, ok bool)
 
-// shortValue is null, a boolean, a small number or a text. It is small enough for registers.
+// shortValue is null, a boolean, a small number, a text, or a list for len and contains. It is small enough for registers.
 type shortValue struct {
-	// text is the content of a string. For a number, it is the text in the payload, if the number comes from there.
+	// text is the content of a string, or the JSON of a list. For a number, it is the text in the payload, if the number comes from there.
 	text   string
 	digits int64 // 1 for true
 	places uint8
@@ -66,7 +66,7 @@ func (w shortWay) operand(in evalInput) (_ operand, ok bool) {
 
 	v, ok := w.eval(in, texts)
 	switch {
-	case !ok:
+	case !ok, v.kind == isOther:
 		return operand{}, false
 	case v.kind == isNumber:
 		n, _ := v.number()
@@ -87,7 +87,7 @@ func (w shortWay) appendJSON(dst []byte, in evalInput) (_ []byte, ok bool) {
 	defer texts.release()
 
 	switch v, ok := w.eval(in, texts); {
-	case !ok:
+	case !ok, v.kind == isOther:
 		return dst, false
 	case v.kind == isNull:
 		return append(dst, "null"...), true
@@ -174,22 +174,31 @@ func (c *shortCompiler) compileField(n ast.Node) shortFunc {
 	}
 
 	return func(in evalInput, _ *textScratch) (shortValue, bool) {
-		switch r := in.find(path); {
-		case r.Type == gjson.Number:
-			v, ok := shortNumber(parseSmall(r.Raw))
-			v.text = r.Raw
-
-			return v, ok
-		case r.Type == gjson.String && isNumeric:
+		r := in.find(path)
+		if r.Type == gjson.String && isNumeric {
 			return shortNumber(parseSmall(r.Str))
-		case r.Type == gjson.String:
-			return shortText(r.Str), true
-		case r.Type == gjson.True, r.Type == gjson.False:
-			return shortBool(r.Type == gjson.True), true
-		default:
-			return shortValue{}, r.Type == gjson.Null
 		}
+
+		return shortJSON(&r)
 	}
+}
+
+func shortJSON(r *gjson.Result) (v shortValue, ok bool) {
+	switch r.Type {
+	case gjson.Number:
+		v, ok = shortNumber(parseSmall(r.Raw))
+		v.text = r.Raw
+
+		return v, ok
+	case gjson.String:
+		return shortText(r.Str), true
+	case gjson.True, gjson.False:
+		return shortBool(r.Type == gjson.True), true
+	case gjson.JSON:
+		return shortValue{kind: isOther, text: r.Raw}, r.Raw[0] == '[' && utf8.ValidString(r.Raw)
+	}
+
+	return v, true
 }
 
 func (c *shortCompiler) compileCall(name string, arguments []ast.Node) shortFunc {

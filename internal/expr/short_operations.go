@@ -7,6 +7,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"github.com/tidwall/gjson"
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
 )
@@ -18,7 +19,7 @@ type shortOperation func(v, w shortValue, texts *textScratch) (_ shortValue, ok 
 var shortOperations = map[string]shortOperation{
 	"-": onNumbers(smallNumber.subtract), "*": onNumbers(smallNumber.multiply), "/": onNumbers(smallNumber.divide), "%": onNumbers(smallNumber.remainder),
 	"<": shortOrder("<"), "<=": shortOrder("<="), ">": shortOrder(">"), ">=": shortOrder(">="), "==": shortEquality(true), "!=": shortEquality(false),
-	"startsWith": onTexts(strings.HasPrefix), "endsWith": onTexts(strings.HasSuffix), "contains": onTexts(strings.Contains),
+	"startsWith": onTexts(strings.HasPrefix), "endsWith": onTexts(strings.HasSuffix), "contains": shortContains,
 
 	"unary -": onNumbers(func(v, zero smallNumber) (smallNumber, bool) { return zero.subtract(v) }),
 	"abs": onNumbers(func(v, _ smallNumber) (smallNumber, bool) {
@@ -52,7 +53,13 @@ var shortOperations = map[string]shortOperation{
 		return v, false
 	},
 	"len": func(v, _ shortValue, _ *textScratch) (shortValue, bool) {
-		return shortNumber(smallNumber{digits: int64(len(v.text))}, v.kind == isText)
+		length := len(v.text)
+		if v.kind == isOther {
+			length = 0
+			gjson.Parse(v.text).ForEach(func(_, _ gjson.Result) bool { length++; return true })
+		}
+
+		return shortNumber(smallNumber{digits: int64(length)}, v.kind == isText || v.kind == isOther)
 	},
 	"trim": func(v, _ shortValue, _ *textScratch) (shortValue, bool) {
 		return shortText(strings.TrimSpace(v.text)), v.kind == isText
@@ -109,6 +116,28 @@ func onTexts(test func(s, part string) bool) shortOperation {
 	}
 }
 
+func shortContains(v, w shortValue, _ *textScratch) (_ shortValue, ok bool) {
+	if v.kind != isOther {
+		return shortBool(strings.Contains(v.text, w.text)), v.kind == isText && w.kind == isText
+	}
+
+	// A program decodes the strings of a list in its own way.
+	if strings.Contains(v.text, `\u`) {
+		return v, false
+	}
+
+	isFound, ok := false, true
+	gjson.Parse(v.text).ForEach(func(_, r gjson.Result) bool {
+		item, hasItem := shortJSON(&r)
+		isFound, ok = w.equal(item)
+		ok = ok && hasItem
+
+		return ok && !isFound
+	})
+
+	return shortBool(isFound), ok
+}
+
 func onBools(test func(v, w bool) bool) shortOperation {
 	return func(v, w shortValue, _ *textScratch) (shortValue, bool) {
 		return shortBool(test(v.digits != 0, w.digits != 0)), v.kind == isBool && w.kind == isBool
@@ -137,8 +166,12 @@ func shortEquality(wanted bool) shortOperation {
 	}
 }
 
-// equal declines for a text and a number, which may need a warning.
+// equal declines for a list, and for a text and a number, which may need a warning.
 func (v shortValue) equal(w shortValue) (isEqual, ok bool) {
+	if v.kind == isOther || w.kind == isOther {
+		return false, false
+	}
+
 	if v.kind != w.kind {
 		return false, min(v.kind, w.kind) < isNumber
 	}

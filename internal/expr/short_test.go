@@ -67,17 +67,17 @@ func (g sampler) value(isText bool) string {
 var expressionForms = map[rune][]string{
 	'N': {
 		"(N + N)", "(N - N)", "(N * N)", "(N / N)", "(N % N)", "-N", "abs(N)", "round(N)", "round(N, N)", "round(N, 2)", "round(N / N, 2)",
-		"round(N / N, 0)", "round(N / N, 10)", "round(N / N, 14)", "round(N / N, '2')", "number(N)", "len(T)", "(N ?? N)", "(B ? N : N)",
+		"round(N / N, 0)", "round(N / N, 10)", "round(N / N, 14)", "round(N / N, '2')", "number(N)", "len(T)", "len(l)", "len(l ?? s)", "(N ?? N)", "(B ? N : N)",
 	},
 	'T': {"(T + T)", "upper(T)", "lower(T)", "trim(T)", "concat(T, N)", "string(N)", "(T ?? T)", "(B ? T : T)", "`${s}-${a}`"},
 	'B': {
 		"(N < N)", "(N <= N)", "(N > N)", "(N >= N)", "(N == N)", "(N != N)", "(T < T)", "(T == T)", "(B != B)", "(B and B)", "(B or B)", "(not B)",
-		"startsWith(T, T)", "endsWith(T, T)", "contains(T, T)", "(T in [T, T])", "(N in [N, N])",
+		"startsWith(T, T)", "endsWith(T, T)", "contains(T, T)", "contains(l, T)", "contains(l, N)", "(T in [T, T])", "(N in [N, N])",
 	},
 }
 
 var expressionLeaves = map[rune][]string{
-	'N': {"a", "a", "b", "b", "a", "b", "0", "2", "1.19", "2.50", "missing", "meta.n"},
+	'N': {"a", "a", "b", "b", "a", "b", "0", "2", "1.19", "2.50", "missing", "l", "meta.n"},
 	'T': {"s", "s", "t", "t", `"a"`, `" "`, `""`, "meta.s"},
 	'B': {"true", "false", "(a > 1)", "(s == null)"},
 }
@@ -104,7 +104,10 @@ func (g sampler) expression(kind rune, depth int) string {
 }
 
 func (g sampler) input() evalInput {
-	payload := fmt.Sprintf(`{"a":%s,"b":%s,"s":%s,"t":%s}`, g.value(false), g.value(false), g.value(true), g.value(true))
+	values := []string{g.value(false), g.value(false), g.value(true), g.value(true)}
+	first := g.IntN(len(values))
+	list := g.oneOf("", " ") + strings.Join(values[first:first+g.IntN(len(values)-first+1)], g.oneOf(",", " , "))
+	payload := fmt.Sprintf(`{"a":%s,"b":%s,"s":%s,"t":%s,"l":[%s]}`, values[0], values[1], values[2], values[3], list)
 	b := message.NewBatch()
 	b.Append([]byte(payload), 0, 1)
 	b.AddMeta("n", []byte(g.number()))
@@ -181,7 +184,7 @@ func TestGoroutinesShareAnExpressionThatMakesTexts(t *testing.T) {
 	}
 
 	var group sync.WaitGroup
-	for _, size := range []int{1, 20, 300, maxScratch / 3, maxScratch} {
+	for _, size := range []int{1, 20, 300, maxScratch / 10, maxScratch / 7, maxScratch} {
 		group.Go(func() {
 			text := strings.Repeat("Ab", size)
 			want := `"` + strings.ToUpper(text) + "-" + strings.ToLower(text) + `"`
