@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/csv"
 	"encoding/json"
@@ -328,24 +329,56 @@ func TestJoinedStepsLeaveGrowthToEachStep(t *testing.T) {
 	}
 }
 
-func TestJoinedStepsAllocateNothingForARecord(t *testing.T) {
-	rig := newStepRig(t, []string{
-		`filter: price >= 5 && country != "CA"`, `hash: [email]`, `set: {total: {expression: price * qty}, name: {expression: upper(name)}}`,
-		`format_date: {fields: [at], format: "%d.%m.%Y %H:%M"}`, `drop: [phone]`,
-	}, stopsAtBad, true)
+const salesInBatch = 1000
 
-	const records = 1000
-	payload := []byte(`{"name":"Ada","email":"ada@example.com","phone":"1","country":"DE","price":19.99,"qty":3,"at":"2020-01-01T00:00:56Z"}`)
-	payloads := slices.Repeat([][]byte{payload}, records)
-	run := func() {
-		if err := rig.runMiddlewares(t.Context(), rig.chain, &item{batch: batchOfPayloads(0, nil, payloads)}, nil); err != nil {
+// runFiveSteps returns a function that takes a batch of sales through five ordinary steps. It has run once.
+func runFiveSteps(t testing.TB, joins bool) (rig *stepRig, run func()) {
+	rig = newStepRig(t, []string{
+		`filter: price >= 5 && country != "CA"`, `hash: [email]`, `set: {total: {expression: price * qty}, last_name: {expression: upper(last_name)}}`,
+		`format_date: {fields: [created_at], format: "%d.%m.%Y %H:%M"}`, `drop: [phone]`,
+	}, stopsAtBad, joins)
+
+	payload := []byte(`{"id":17,"first_name":"Jonas","last_name":"Meier","email":"jonas17@example.com","phone":"+49301000613",` +
+		`"country":"US","sku":"SKU-04729","price":80.19,"qty":5,"created_at":"2020-01-01T00:00:56Z"}`)
+	pool := message.NewPool(message.NewBudget(16<<20), 1<<20)
+
+	run = func() {
+		batch, err := pool.Get(t.Context())
+		for i := 0; err == nil && i < salesInBatch; i++ {
+			batch.Append(payload, int64(i), int64(i+1))
+			batch.Read++
+		}
+
+		if err = cmp.Or(err, rig.runMiddlewares(t.Context(), rig.chain, &item{batch: batch}, nil)); err != nil {
 			t.Fatal(err)
 		}
-	}
 
+		batch.Release()
+	}
 	run()
+
+	return rig, run
+}
+
+func TestJoinedStepsAllocateNothingForARecord(t *testing.T) {
+	rig, run := runFiveSteps(t, true)
 	rig.alone = 0
-	if allocations := testing.AllocsPerRun(5, run); allocations > records/5 || rig.alone > 0 {
-		t.Errorf("%v allocations for %d records, and %d were processed by a step alone", allocations, records, rig.alone)
+
+	// Under the race detector, a sync.Pool forgets a quarter of its values.
+	if allocations := testing.AllocsPerRun(5, run); allocations > salesInBatch*3/4 || rig.alone > 0 {
+		t.Errorf("%v allocations for %d records, and %d were processed by a step alone", allocations, salesInBatch, rig.alone)
+	}
+}
+
+func BenchmarkFiveSteps(b *testing.B) {
+	for _, way := range []string{"joined", "alone"} {
+		b.Run(way, func(b *testing.B) {
+			_, run := runFiveSteps(b, way == "joined")
+			for b.Loop() {
+				run()
+			}
+
+			b.ReportMetric(float64(b.Elapsed())/float64(b.N*salesInBatch), "ns/record")
+		})
 	}
 }
