@@ -144,10 +144,12 @@ func (p *Pass) addOutcome(steps []Step, batch *message.Batch) bool {
 		p.texts, p.hasTexts = record.Object.AppendText(p.texts), true
 	}
 
-	p.outcomes = append(p.outcomes, outcome{start: start, end: len(p.texts), table: record.Table, step: step, err: err})
-	p.removals[step]++
-	if err != nil {
-		record.Object = jsontext.Object{} // the error may point into its buffer
+	p.outcomes = append(p.outcomes, outcome{})
+	result := &p.outcomes[i]
+	result.start, result.end, result.table, result.step = start, len(p.texts), record.Table, step
+
+	if p.removals[step]++; err != nil {
+		result.err, record.Object = err, jsontext.Object{} // the error may point into its buffer
 	}
 
 	return true

@@ -1,10 +1,5 @@
 package jsontext
 
-import (
-	"bytes"
-	"slices"
-)
-
 // Object is a payload with an index of its top-level members. Steps read and replace members through the index,
 // and the text is built when somebody needs it. That text is what cutting and pasting would have made of the payload,
 // with all its spaces and repeated names.
@@ -41,17 +36,21 @@ type member struct {
 	body  int32
 	name  span // without quotes
 	value int32
+	mark  uint32 // see Mark
 }
 
 // change replaces members[at]. An empty member removes it, and one beyond the last is added.
 type change struct {
-	at int
 	member
+	at int32
 }
+
+// padding follows a text in the buffer, so that Scan can read whole words.
+const padding = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 // Load copies a payload, which may be anything of less than 1 GiB.
 func (o *Object) Load(payload []byte) {
-	o.buffer, o.changes = append(o.buffer[:0], payload...), o.changes[:0]
+	o.buffer, o.changes = append(append(o.buffer[:0], payload...), padding...), o.changes[:0]
 	o.text, o.state, o.isStale, o.becomesOdd = span{0, int32(len(payload))}, unscanned, false, false
 }
 
@@ -60,7 +59,7 @@ func (o *Object) Buffer() []byte { return o.buffer }
 
 // SetText replaces the whole text by buffer[start:].
 func (o *Object) SetText(buffer []byte, start int) {
-	o.buffer, o.text, o.isStale = buffer, span{int32(start), int32(len(buffer))}, false
+	o.buffer, o.text, o.isStale = append(buffer, padding...), span{int32(start), int32(len(buffer))}, false
 	if o.state == indexed { // a text that was refused would most likely be refused again
 		o.state = unscanned
 	}
@@ -103,82 +102,6 @@ func (o *Object) AppendText(dst []byte) []byte {
 
 func (o *Object) bytesIn(s span) []byte { return o.buffer[s.start:s.end:s.end] }
 
-// Scan reports whether the members are indexed, which the methods below need. It refuses all but valid objects whose
-// top-level names have no escapes.
-func (o *Object) Scan() bool {
-	if o.state == unscanned {
-		if o.state = refused; o.scan() {
-			o.state = indexed
-		}
-	}
-
-	return o.state == indexed
-}
-
-func (o *Object) scan() bool {
-	text := o.buffer[:o.text.end]
-	at := SkipSpace(text, int(o.text.start))
-	if at == len(text) || text[at] != '{' {
-		return false
-	}
-
-	o.members = o.members[:0]
-	hasEscapes := bytes.IndexByte(text[at:], '\\') >= 0
-	end := at + 1
-
-	for next := SkipSpace(text, end); next < len(text); next = SkipSpace(text, end) {
-		body := end
-		switch {
-		case text[next] == '}':
-			o.tail, o.isOdd = span{int32(end), int32(next + 1)}, bytes.IndexByte(text[at:next], '\n') >= 0
-			return SkipSpace(text, next+1) == len(text)
-		case len(o.members) == 0:
-		case text[next] == ',':
-			body = next + 1
-		default:
-			return false
-		}
-
-		o.members = append(o.members, member{})
-		m := &o.members[len(o.members)-1]
-		if m.start, m.body = int32(end), int32(body); !m.read(text) || hasEscapes && o.hasEscapedName(m) {
-			return false
-		}
-
-		end = int(m.end)
-	}
-
-	return false
-}
-
-// read finds the name and the value after the comma. It reports whether they are valid.
-func (m *member) read(text []byte) bool {
-	at := SkipSpace(text, int(m.body))
-	if at == len(text) || text[at] != '"' {
-		return false
-	}
-
-	end, problem := SkipString(text, at)
-	m.name = span{int32(at + 1), int32(end - 1)}
-	if at = SkipSpace(text, end); problem != OK || at == len(text) || text[at] != ':' {
-		return false
-	}
-
-	if at = SkipSpace(text, at+1); at < len(text) && text[at] == '"' {
-		end, problem = SkipString(text, at)
-	} else {
-		c := checker{b: text, i: at, around: 1}
-		problem = c.checkValue()
-		end = c.i
-	}
-
-	m.value, m.end = int32(at), int32(end)
-
-	return problem == OK
-}
-
-func (o *Object) hasEscapedName(m *member) bool { return bytes.IndexByte(o.bytesIn(m.name), '\\') >= 0 }
-
 // Len returns the number of members.
 func (o *Object) Len() int { return len(o.members) }
 
@@ -190,13 +113,24 @@ func (o *Object) Value(k int) []byte { return o.bytesIn(span{o.members[k].value,
 
 // Before returns the last member with a name among the first n, or -1.
 func (o *Object) Before(n int, name string) int {
-	for k := n - 1; k >= 0; k-- {
-		if at := o.members[k].name; int(at.end-at.start) == len(name) && string(o.bytesIn(at)) == name {
+	members, mark := o.members[:n], Mark(name)
+	for k := len(members) - 1; k >= 0; k-- {
+		if members[k].mark == mark && string(o.Name(k)) == name {
 			return k
 		}
 	}
 
 	return -1
+}
+
+// NextMarked returns the first member from k on whose Mark is among marks, or Len.
+func (o *Object) NextMarked(k int, marks uint32) int {
+	members := o.members
+	for k < len(members) && members[k].mark&marks == 0 {
+		k++
+	}
+
+	return k
 }
 
 // Draft returns the buffer with a copy of what precedes the value of member k, which begins at head. The caller
@@ -207,45 +141,71 @@ func (o *Object) Draft(k int) (buffer []byte, head int) {
 }
 
 // Replace plans to replace member k by what was appended to the buffer. Planned changes take effect with Commit.
+// Of the value, it checks only objects and lists, whose depth counts from the top of the payload.
 func (o *Object) Replace(k int, buffer []byte) {
-	m := member{span: span{start: int32(len(o.buffer))}}
-	if m.body = m.start; k < len(o.members) {
-		m.body += o.members[k].body - o.members[k].start
-	} else {
-		m.body++
-	}
+	old, m := &o.members[k], o.plan(k)
+	shift := int32(len(o.buffer)) - old.start
+	m.start, m.end, m.body, m.value = old.start+shift, int32(len(buffer)), old.body+shift, old.value+shift
+	m.name.start, m.name.end, m.mark = old.name.start+shift, old.name.end+shift, old.mark
 
 	o.buffer = buffer
-	if !m.read(buffer) || int(m.end) != len(buffer) || o.hasEscapedName(&m) || bytes.IndexByte(buffer[m.value:], '\n') >= 0 {
-		m.end, o.becomesOdd = int32(len(buffer)), true
+	if m.value >= m.end || !isScalarStart(buffer[m.value]) || string(buffer[m.start:m.value]) != string(buffer[old.start:old.value]) {
+		o.check(m)
 	}
-
-	o.changes = append(o.changes, change{k, m})
 }
 
 // Add plans to add a last member. name has its quotes.
 func (o *Object) Add(name string, value []byte) {
-	o.Replace(len(o.members), append(append(append(append(o.buffer, ','), name...), ':'), value...))
+	m, start := o.plan(len(o.members)), int32(len(o.buffer))
+	o.buffer = append(append(append(append(o.buffer, ','), name...), ':'), value...)
+	m.start, m.end, m.body = start, int32(len(o.buffer)), start+1
+	o.check(m)
+}
+
+func isScalarStart(c byte) bool { return c > ' ' && c|0x20 != '{' }
+
+func (o *Object) plan(at int) *member {
+	o.changes = append(o.changes, change{})
+	planned := &o.changes[len(o.changes)-1]
+	planned.at = int32(at)
+
+	return &planned.member
+}
+
+// check reads the member at the end of the buffer.
+func (o *Object) check(m *member) {
+	if !m.read(o.buffer) || int(m.end) != len(o.buffer) || hasLineEnd(o.buffer[m.value:]) {
+		m.end, o.becomesOdd = int32(len(o.buffer)), true
+	}
 }
 
 // Remove plans to remove member k.
-func (o *Object) Remove(k int) { o.changes = append(o.changes, change{at: k}) }
+func (o *Object) Remove(k int) { o.plan(k) }
 
 // Commit applies the planned changes, of which each member may have one. The text loses the space around it.
 // If isPlain is false, it has a line end or may be invalid, and the caller must pass it to SetText.
 func (o *Object) Commit() (isPlain bool) {
-	count, hasGaps := len(o.members), false
+	count := int32(len(o.members))
+	firstGap := count
 	for i := range o.changes {
-		if c := &o.changes[i]; c.at < count {
-			o.members[c.at], hasGaps = c.member, hasGaps || c.end == 0
-		} else {
+		if c := &o.changes[i]; c.at == count {
 			o.members, o.tail.start = append(o.members, c.member), o.tail.end-1
+		} else if o.members[c.at] = c.member; c.end == 0 {
+			firstGap = min(firstGap, c.at)
 		}
 	}
 
 	// A first member never becomes a later one, so it needs no comma.
-	if hasGaps {
-		o.members = slices.DeleteFunc(o.members, func(m member) bool { return m.end == 0 })
+	if firstGap < count {
+		members, kept := o.members, firstGap
+		for k := int(firstGap) + 1; k < len(members); k++ {
+			if members[k].end != 0 {
+				members[kept] = members[k]
+				kept++
+			}
+		}
+
+		o.members = members[:kept]
 	}
 
 	isPlain = !o.isOdd && !o.becomesOdd

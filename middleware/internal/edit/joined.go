@@ -70,7 +70,11 @@ func (e *editor) ProcessRecord(shared *joined.Record) (stays bool, err error) {
 }
 
 func (e *editor) editMembers(object *jsontext.Object) error {
-	if err := cmp.Or(e.members.applyToMembers(object, &e.record), e.checkMissing(&e.record)); err != nil {
+	if err := e.members.applyToMembers(object, &e.record); err != nil {
+		return err
+	}
+
+	if err := e.checkMissing(&e.record); err != nil {
 		return err
 	}
 

@@ -3,7 +3,6 @@ package edit
 import (
 	"bytes"
 	"fmt"
-	"math"
 
 	"github.com/mqbridge/mqb/internal/jsontext"
 	"github.com/mqbridge/mqb/message"
@@ -49,7 +48,7 @@ type walker struct {
 	name       []byte
 	containers int64
 	searcher   searcher
-	marks      uint64 // of the names in root, see markOf
+	lookup     memberLookup
 }
 
 // level is a container of the payload.
@@ -132,73 +131,6 @@ func (w *walker) walk(dst []byte, r *record, at level) (_ []byte, err error) {
 	}
 
 	return append(dst, at.text[copied:]...), nil
-}
-
-func (w *walker) reach() reach {
-	if w.root.fallbacks != nil || w.root.anywhere != nil {
-		return needsText
-	}
-
-	return needsMembers
-}
-
-// applyToMembers is the first level of walk, with an index of its members.
-func (w *walker) applyToMembers(object *jsontext.Object, r *record) error {
-	if w.marks == 0 {
-		w.marks = marksOf(w.root)
-	}
-
-	w.containers++
-	parent := w.containers
-
-	for k := range object.Len() {
-		name := view(object.Name(k))
-		if w.stack = w.stack[:0]; w.marks&markOf(name) != 0 {
-			w.stack = appendPresent(appendPresent(w.stack, w.root.byName[name]), w.root.any)
-		}
-
-		if len(w.stack) == 0 {
-			if w.removesOthers {
-				object.Remove(k)
-			}
-
-			continue
-		}
-
-		dst, head := object.Draft(k)
-		dst, result, err := w.edit(dst, r, match{value: object.Value(k), column: r.columnIn(level{}, name), parent: parent, head: head}, w.stack, 0)
-		switch {
-		case err != nil:
-			return err
-		case result == removed:
-			object.Remove(k)
-		default:
-			object.Replace(k, dst)
-		}
-	}
-
-	return nil
-}
-
-// markOf hashes a name to one bit. Most names of a record aren't selected, and that is cheaper to see than a miss in a map.
-func markOf(name string) uint64 {
-	if name == "" {
-		return 1
-	}
-
-	return 1 << ((uint(len(name))*11 + uint(name[0])*5 + uint(name[len(name)-1])) % 64)
-}
-
-func marksOf(s *selection) (marks uint64) {
-	if s.any != nil {
-		return math.MaxUint64
-	}
-
-	for name := range s.byName {
-		marks |= markOf(name)
-	}
-
-	return marks
 }
 
 // edit appends a value in which a path ends or continues.
