@@ -60,7 +60,7 @@ const (
 
 // Pass has the outcomes for one batch.
 type Pass struct {
-	record   *Record // apart from the rest, since an idle step may still point to it
+	record   *Record   // apart from the rest, since an idle step may still point to it
 	outcomes []outcome // for each message that the batch still has
 	texts    []byte
 	removals []int // how many records each step removes
