@@ -389,40 +389,46 @@ func (b *Batch) AppendFrom(other *Batch, i int) {
 
 // AppendAll appends a copy of all messages of other.
 func (b *Batch) AppendAll(other *Batch) {
-	for i := range other.Len() {
-		b.AppendFrom(other, i)
+	if !other.isDense() {
+		for i := range other.Len() {
+			b.AppendFrom(other, i)
+		}
+
+		return
 	}
+
+	first, count := b.Len(), other.Len()
+	b.appendArena(other)
+	b.framed = false
+	for i := range count {
+		b.SetRow(first+i, other.Row(i))
+	}
+}
+
+// isDense reports whether there are messages, and they use the whole arena, apart from a newline for each.
+func (b *Batch) isDense() bool {
+	used := len(b.msgs)
+	for i := range b.msgs {
+		msg := &b.msgs[i]
+		if used += int(msg.payloadLen); msg.keyLen != noKey {
+			used += int(msg.keyLen)
+		}
+
+		for _, pair := range b.pairs[msg.metaOff : msg.metaOff+msg.metaLen] {
+			used += int(pair.keyLen + pair.valueLen)
+		}
+	}
+
+	return len(b.msgs) > 0 && used >= len(b.Arena)
 }
 
 // Join moves the records of other, which must follow those of b, to the end of b and
 // releases other.
 func (b *Batch) Join(other *Batch) {
-	base := uint32(len(b.Arena))
-	if uint64(base)+uint64(len(other.Arena)) >= uint64(noKey) {
-		panic("message: the joined batches have more than 4 GiB")
-	}
-
 	positions := joinPositions(b, other)
 	framed := b.framed && other.framed && len(b.msgs) > 0 && b.endsArena()
-	b.Arena = append(growByDoubling(b.Arena, len(other.Arena)), other.Arena...)
-	b.msgs = growByDoubling(b.msgs, len(other.msgs))
 	b.rows.join(len(b.msgs), &other.rows)
-	pairs := uint32(len(b.pairs))
-	for _, msg := range other.msgs {
-		msg.payloadOff += base
-		if msg.keyLen != noKey {
-			msg.keyOff += base
-		}
-
-		msg.metaOff += pairs
-		b.msgs = append(b.msgs, msg)
-	}
-
-	for _, pair := range other.pairs {
-		pair.keyOff += base
-		pair.valueOff += base
-		b.pairs = append(b.pairs, pair)
-	}
+	b.appendArena(other)
 
 	b.framed = framed && other.msgs[0].payloadOff == 0
 	b.End, b.Positions = other.End, positions
@@ -441,6 +447,32 @@ func (b *Batch) Join(other *Batch) {
 	}
 
 	other.Release()
+}
+
+// appendArena appends the whole arena of other, and its messages without their descriptions as rows.
+func (b *Batch) appendArena(other *Batch) {
+	base, firstPair := uint32(len(b.Arena)), uint32(len(b.pairs))
+	if uint64(base)+uint64(len(other.Arena)) >= uint64(noKey) {
+		panic("message: the joined batches have more than 4 GiB")
+	}
+
+	firstMessage := len(b.msgs)
+	b.Arena = append(growByDoubling(b.Arena, len(other.Arena)), other.Arena...)
+	b.msgs = append(growByDoubling(b.msgs, len(other.msgs)), other.msgs...)
+	b.pairs = append(growByDoubling(b.pairs, len(other.pairs)), other.pairs...)
+
+	for i := firstMessage; i < len(b.msgs); i++ {
+		msg := &b.msgs[i]
+		msg.payloadOff, msg.metaOff = msg.payloadOff+base, msg.metaOff+firstPair
+		if msg.keyLen != noKey {
+			msg.keyOff += base
+		}
+	}
+
+	for i := int(firstPair); i < len(b.pairs); i++ {
+		b.pairs[i].keyOff += base
+		b.pairs[i].valueOff += base
+	}
 }
 
 // growByDoubling makes room for n more elements. Since append grows a large slice by only a quarter, a

@@ -31,6 +31,28 @@ func newSlice[T any](s *spares, size int) []T {
 	return make([]T, 0, size)
 }
 
+// batchLists has the lists of a dropped batch. A new batch would grow its own from nothing, and leave several times
+// their size as garbage.
+type batchLists struct {
+	msgs  []Message
+	pairs []metaPair
+}
+
+// noteDroppedLists keeps the lists for a batch with the same size of arena.
+func noteDroppedLists(dropped droppedSpares, b *Batch, size int) {
+	if size >= minRevivedBytes {
+		kind, lists := spareKind{reflect.TypeFor[batchLists](), size}, &batchLists{b.msgs[:0], b.pairs[:0]}
+		dropped[kind] = append(dropped[kind], weak.Make((*byte)(unsafe.Pointer(lists)))) // #nosec G103 -- reviveLists converts it back
+	}
+}
+
+func (b *Batch) reviveLists(s *spares, size int) {
+	if first := s.revive(spareKind{reflect.TypeFor[batchLists](), size}); first != nil {
+		lists := (*batchLists)(unsafe.Pointer(first)) // #nosec G103 -- the kind has its type
+		b.msgs, b.pairs = lists.msgs, lists.pairs
+	}
+}
+
 func (s *spares) revive(kind spareKind) (first *byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

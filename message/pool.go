@@ -51,6 +51,7 @@ func (p *Pool) newBatch(lease Lease) *Batch {
 	batch, ok := takeSpare[*Batch](p.budget.spares, p.size)
 	if !ok {
 		batch = &Batch{Arena: newSlice[byte](p.budget.spares, p.size)}
+		batch.reviveLists(p.budget.spares, p.size)
 	}
 
 	batch.lease, batch.pool = lease, *p

@@ -58,6 +58,7 @@ func (s spareSlice[T]) drop(dropped droppedSpares, size int) { noteDropped(dropp
 
 func (b *Batch) drop(dropped droppedSpares, size int) {
 	noteDropped(dropped, b.Arena, size)
+	noteDroppedLists(dropped, b, size)
 	*b = Batch{} // a loop of its last run may still point to it, for as long as that loop waits
 }
 
