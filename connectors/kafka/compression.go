@@ -32,11 +32,13 @@ func (r *reader) noteCompressed() {
 	context.AfterFunc(r.life, func() { compressedRuns.CompareAndDelete(key, r) })
 }
 
-// noteCompression looks for the signs that a record needs more room in its copy than in its source.
+// noteCompression looks for the signs that a record needs more room in its copy than in its source. It keeps topic
+// up to date.
 func (w *writer) noteCompression(r *kgo.Record, topic *topicSettings, hasCompressedSource bool) {
 	s := w.sink
 	if hasCompressedSource && !topic.hasCompressedSource {
-		s.warnOfInflation(r.Topic, s.topics.update(r.Topic, func(t *topicSettings) { t.hasCompressedSource = true }), w.log)
+		*topic = s.topics.update(r.Topic, func(t *topicSettings) { t.hasCompressedSource = true })
+		s.warnOfInflation(r.Topic, *topic, w.log)
 	}
 
 	if !s.compressesOversized() || !topic.hasOversized && wireSize(r) <= topic.sendLimit() {
@@ -46,7 +48,7 @@ func (w *writer) noteCompression(r *kgo.Record, topic *topicSettings, hasCompres
 	w.limitGroups(topic.sendLimit())
 	lowerTo(&s.compressor.limit, topic.sendLimit())
 	if !topic.hasOversized {
-		s.topics.update(r.Topic, func(t *topicSettings) { t.hasOversized = true })
+		*topic = s.topics.update(r.Topic, func(t *topicSettings) { t.hasOversized = true })
 		s.compressor.topics.Add(1)
 		w.log.Warn("kafka: a record reaches max.message.bytes of its topic, so such records are sent compressed (set compression.type in producer_options to compress all)", "topic", r.Topic)
 	}

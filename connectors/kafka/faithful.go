@@ -81,14 +81,20 @@ func (r *reader) appendProperties(b *message.Batch, rec *kgo.Record) {
 func (w *writer) setProperties(b *message.Batch, first int) {
 	w.hasCopiedTimes = false
 	_, hasCompressed := compressedRuns.Load(w.runKey)
+
+	var name string
+	var topic topicSettings
 	for k := range w.records {
 		r, m := &w.records[k], first+k
 		if isRefused(r) {
 			continue
 		}
 
+		if r.Topic != name {
+			name, topic = r.Topic, w.sink.topics.get(r.Topic)
+		}
+
 		w.losses.Count(b, m)
-		topic := w.sink.topics.get(r.Topic)
 		partition, partitions, isFromKafka := sourcePartition(b, m)
 		if isFromKafka {
 			w.noteCompression(r, &topic, hasCompressed)

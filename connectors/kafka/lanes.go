@@ -120,7 +120,7 @@ func (s *source) joinLanes(key laneKey) (*lanes, error) {
 
 func (s *source) openLanes(key laneKey) (l *lanes, err error) {
 	// With the broker as their only seed, the clients need no metadata, and no connection for it.
-	options := []kgo.Opt{kgo.SeedBrokers(key.address), kgo.MaxDecompressBatchBytes(unpackLimit(s.spec.MaxRecordBytes))}
+	options := []kgo.Opt{kgo.SeedBrokers(key.address), kgo.MaxDecompressBatchBytes(unpackLimit(s.spec.MaxRecordBytes)), kgo.WithPools(scratchPool{})}
 	if !key.hasIDs {
 		const lastWithNames = 12 // later versions name topics by their ids
 

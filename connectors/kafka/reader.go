@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -165,7 +166,21 @@ func (r *reader) newBatch(ctx context.Context) (*message.Batch, error) {
 	return r.claim.Budget.NewBatch(int(size), lease), nil
 }
 
-func (r *reader) sizeInBatch(rec *kgo.Record) int64 { return recordSize(rec) + r.ownBytes + 1 }
+// sizeInBatch must not be too low, since a full batch would then need a new arena.
+func (r *reader) sizeInBatch(rec *kgo.Record) int64 {
+	size := recordSize(rec) + r.ownBytes + 1
+	if rec.Value == nil {
+		size += int64(len(metaTombstone) + len(yes))
+	}
+
+	if r.claim.Spec.FaithfulCopy && slices.ContainsFunc(rec.Headers, isNullHeader) {
+		size += int64(len(propertyNullHeaders) + len(rec.Headers))
+	}
+
+	return size
+}
+
+func isNullHeader(header kgo.RecordHeader) bool { return header.Value == nil }
 
 // measureOwnMetadata returns ownBytes.
 func (r *reader) measureOwnMetadata() int64 {

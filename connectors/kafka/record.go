@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"bytes"
-
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/message"
@@ -19,18 +17,14 @@ var empty = []byte{}
 
 // makeRecords creates the records. They share the memory of the batch.
 func (w *writer) makeRecords(b *message.Batch, i, j int) {
-	n, pairs := j-i, 0
-	for m := i; m < j; m++ {
-		pairs += b.MetaLen(m) + 1
-	}
-
+	n := j - i
 	ownHeaderBytes := idBytes
 	if w.origin != nil {
 		ownHeaderBytes = originBytes
 	}
 
 	w.records = message.Grow(w.budget, w.records[:0], n)[:n]
-	w.headers = message.Grow(w.budget, w.headers[:0], pairs+n*len(w.sink.config.Headers.Map()))
+	w.headers = message.Grow(w.budget, w.headers[:0], estimateHeaders(b, i, j)+n*len(w.sink.config.Headers.Map()))
 	w.ids = message.Grow(w.budget, w.ids[:0], n*ownHeaderBytes)
 	w.keys = message.Grow(w.budget, w.keys[:0], 1) // an empty key is not nil
 
@@ -41,6 +35,27 @@ func (w *writer) makeRecords(b *message.Batch, i, j int) {
 			w.refuse(&w.records[k], err)
 		}
 	}
+}
+
+// estimateHeaders returns about how many headers the messages give, with one of our own for each. It assumes that all have
+// as much metadata about their source as the first one.
+func estimateHeaders(b *message.Batch, i, j int) (count int) {
+	leftOut := 0
+	for pair := 0; i < j && pair < b.MetaLen(i); pair++ {
+		if name, _ := b.MetaAt(i, pair); isAboutSource(name) {
+			leftOut++
+		}
+	}
+
+	for m := i; m < j; m++ {
+		count += max(b.MetaLen(m)-leftOut, 0) + 1
+	}
+
+	return count
+}
+
+func isAboutSource(name []byte) bool {
+	return len(name) >= len(metaSource) && string(name[:len(metaSource)]) == metaSource
 }
 
 // refuse lets a record fail without sending it.
@@ -97,7 +112,7 @@ func (w *writer) addMetadata(b *message.Batch, m int) (isTombstone bool) {
 		case string(name) == metaTombstone:
 			isTombstone = true
 			continue
-		case bytes.HasPrefix(name, []byte(metaSource)):
+		case isAboutSource(name):
 			continue // it describes this hop, and would mislead the next one
 		case nulls.next() && len(value) == 0:
 			value = nil

@@ -123,16 +123,20 @@ func (s *sink) allowApplicationTopics() (err error) {
 	}
 
 	s.topic, err = destination.Compile("topic", s.config.Topic, destination.Rule{Check: func(name []byte) error {
-		alike := strings.ReplaceAll(string(name), ".", "_") // as Kafka compares names
 		switch {
 		case !isLegalTopic(name):
 			return topicRule.Check(name)
-		case slices.Contains(kafkaOwnTopics, alike), strings.HasPrefix(alike, "__mqb_"), bytes.HasSuffix(name, []byte(marksSuffix)),
-			hasInternalPrefix(name) && string(name) == s.config.positionsTopic():
+		case bytes.HasSuffix(name, []byte(marksSuffix)), hasInternalPrefix(name) && s.isSystemTopic(string(name)):
 			return errors.New("is the name of an internal topic of Kafka or mqb (leave it out of the input, or put a prefix before the names in topic)")
 		}
 
 		return nil
 	}})
 	return err
+}
+
+// isSystemTopic reports whether a name with an internal prefix belongs to Kafka or mqb.
+func (s *sink) isSystemTopic(name string) bool {
+	alike := strings.ReplaceAll(name, ".", "_") // as Kafka compares names
+	return slices.Contains(kafkaOwnTopics, alike) || strings.HasPrefix(alike, "__mqb_") || name == s.config.positionsTopic()
 }

@@ -171,12 +171,7 @@ func (w *txWriter) Close() error { return w.member.Close() }
 func (w *txWriter) PrefersSmallTxns() {}
 
 // Begin implements connectors.TxWriter.
-func (w *txWriter) Begin() connectors.Txn {
-	return &txn{writer: w, batch: spareCopies.Get().(*message.Batch)}
-}
-
-// spareCopies has batches without an arena, which goes to the budget.
-var spareCopies = sync.Pool{New: func() any { return message.NewBatch() }}
+func (w *txWriter) Begin() connectors.Txn { return &txn{writer: w, batch: message.NewBatch()} }
 
 // txn is a connectors.Txn.
 type txn struct {
@@ -188,12 +183,30 @@ type txn struct {
 
 // Add implements connectors.Txn.
 func (t *txn) Add(batch *message.Batch, i, j int) error {
-	t.batch.Arena = message.Grow(t.writer.writer.budget, t.batch.Arena, batch.Bytes())
+	t.makeRoom(batch.Bytes())
+	if i == 0 && j == batch.Len() {
+		t.batch.AppendAll(batch)
+		return nil
+	}
+
 	for ; i < j; i++ {
 		t.batch.AppendFrom(batch, i)
 	}
 
 	return nil
+}
+
+// makeRoom moves the copies to a larger spare batch if they have no room for more bytes.
+func (t *txn) makeRoom(more int) {
+	budget, used := t.writer.writer.budget, len(t.batch.Arena)
+	if budget == nil || cap(t.batch.Arena)-used >= more {
+		return
+	}
+
+	larger := budget.NewBatch(used+max(more, used), message.Lease{})
+	larger.AppendAll(t.batch)
+	t.batch.Release()
+	t.batch = larger
 }
 
 // Rows implements connectors.Txn.
@@ -211,12 +224,11 @@ func (t *txn) Truncate(n int) { t.batch.Truncate(n) }
 // Discard implements connectors.Txn.
 func (t *txn) Discard() {
 	if t.isInUse {
-		return
+		t.batch.Retire()
 	}
 
-	t.batch.Clear()
-	t.batch.Arena = message.Recycle(t.writer.writer.budget, t.batch.Arena)
-	spareCopies.Put(t.batch)
+	t.batch.Release()
+	t.batch = message.NewBatch()
 }
 
 // Commit implements connectors.Txn. The brokers compare no versions. They refuse the whole

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"sync"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -30,8 +31,10 @@ const (
 	decompressBytes = 64 << 20
 
 	decodedRecordBytes = int64(unsafe.Sizeof(kgo.Record{}))
-	// minSlab is the fewest records that are allocated together.
-	minSlab = 64
+	// minSlab is the fewest records that are allocated together, and minPlainSlab the fewest decompressed bytes.
+	minSlab, minPlainSlab = 64, 16 << 10
+	// maxScratchBytes is the size above which decompressed bytes aren't worth a copy.
+	maxScratchBytes = 2 << 20
 )
 
 func unpackLimit(maxRecord int64) int {
@@ -48,6 +51,7 @@ type fetched struct {
 	lease   message.Lease
 	copied  []byte // of the response, if records may refer to it
 	slabs   [][]kgo.Record
+	plain   [][]byte // has the decompressed record batches
 
 	// These describe the record batches that were unpacked.
 	decompressor       kgo.Decompressor
@@ -63,8 +67,28 @@ func (f *fetched) Decompress(packed []byte, codec kgo.CompressionCodecType) ([]b
 		return nil, errEnough
 	}
 
-	return f.decompressor.Decompress(packed, codec)
+	scratch, err := f.decompressor.Decompress(packed, codec)
+	if err != nil || f.budget == nil || cap(scratch) > maxScratchBytes {
+		return scratch, err
+	}
+
+	defer scratchPool{}.PutDecompressBytes(scratch)
+	return append(carve(f.budget, &f.plain, len(scratch), minPlainSlab), scratch...), nil
 }
+
+// scratchPool lends a decompressor the memory for a result whose size nobody knows yet. The result belongs to the
+// caller of Decompress, who puts it back once it has a copy.
+type scratchPool struct{}
+
+var scratches = sync.Pool{New: func() any { return new([]byte) }}
+
+// GetDecompressBytes implements kgo.PoolDecompressBytes.
+func (scratchPool) GetDecompressBytes([]byte, kgo.CompressionCodecType) []byte {
+	return *scratches.Get().(*[]byte)
+}
+
+// PutDecompressBytes implements kgo.PoolDecompressBytes.
+func (scratchPool) PutDecompressBytes(scratch []byte) { scratches.Put(&scratch) }
 
 // countBatch counts the bytes twice, since they are copied into batches.
 func (f *fetched) countBatch(batch kgo.FetchBatchMetrics) {
@@ -78,15 +102,19 @@ func (f *fetched) countBatch(batch kgo.FetchBatchMetrics) {
 }
 
 // GetRecords implements kgo.PoolRecords. Without it, each record would be garbage.
-func (f *fetched) GetRecords(n int) []kgo.Record {
-	last := len(f.slabs) - 1
-	if last < 0 || cap(f.slabs[last])-len(f.slabs[last]) < n {
-		f.slabs, last = append(f.slabs, message.Grow[kgo.Record](f.budget, nil, max(n, minSlab<<min(len(f.slabs), 4)))), last+1
+func (f *fetched) GetRecords(n int) []kgo.Record { return carve(f.budget, &f.slabs, n, minSlab) }
+
+// carve returns an empty slice with room for n elements from the last slab, or from a new one. Slabs grow to 16 times
+// the size of the first.
+func carve[T any](budget *message.Budget, slabs *[][]T, n, firstSize int) []T {
+	last := len(*slabs) - 1
+	if last < 0 || cap((*slabs)[last])-len((*slabs)[last]) < n {
+		*slabs, last = append(*slabs, message.Grow[T](budget, nil, max(n, firstSize<<min(len(*slabs), 4)))), last+1
 	}
 
-	used := len(f.slabs[last])
-	f.slabs[last] = f.slabs[last][:used+n]
-	return f.slabs[last][used : used : used+n]
+	slab := (*slabs)[last]
+	(*slabs)[last] = slab[:len(slab)+n]
+	return slab[len(slab) : len(slab) : len(slab)+n]
 }
 
 // PutRecords implements kgo.PoolRecords. dropFetched recycles all slabs at once.
@@ -96,6 +124,10 @@ func (*fetched) PutRecords([]kgo.Record) {}
 func (r *reader) dropFetched() {
 	for _, slab := range r.fetched.slabs {
 		clear(slab)
+		message.Recycle(r.claim.Budget, slab)
+	}
+
+	for _, slab := range r.fetched.plain {
 		message.Recycle(r.claim.Budget, slab)
 	}
 
