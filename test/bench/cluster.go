@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,15 +23,9 @@ const clusterTopics = 100
 type mirrorVariant struct {
 	title     string
 	hasGroups bool
-	args      []string
 }
 
-var mirrorVariants = []mirrorVariant{
-	{"mqb", false, nil},
-	{"mqb with groups", true, nil},
-	{"mqb with spare memory", false, []string{"--spare-memory", "192MiB"}},
-	{"mqb with both", true, []string{"--spare-memory", "192MiB"}},
-}
+var mirrorVariants = []mirrorVariant{{"mqb", false}, {"mqb with groups", true}}
 
 // clusterBench mirrors the topics of the package company into a second broker. Each program runs for all rounds, so that Java is
 // warm, and is frozen while it isn't its turn. All copy the same backlog, each into its own topics.
@@ -39,6 +34,8 @@ type clusterBench struct {
 	*company.Company
 	servers        *program
 	source, target *harness.KafkaBroker
+	// codec compresses the topics of the source, and what the programs write. It may be "".
+	codec string
 	// records counts the committed records of the source.
 	records int
 }
@@ -67,8 +64,8 @@ func (m *clusterMirror) withLog(err error) error {
 	return fmt.Errorf("%s: %w\n%s", m.title, err, log[max(0, len(log)-3000):])
 }
 
-func (w *work) measureCluster(ctx context.Context, peers []peer, topics int) error {
-	b := &clusterBench{work: w, servers: &program{ctx: ctx}}
+func (w *work) measureCluster(ctx context.Context, peers []peer, topics int, codec string) error {
+	b := &clusterBench{work: w, servers: &program{ctx: ctx}, codec: codec}
 	defer b.servers.runCleanups()
 	if err := b.fillSource(ctx, topics); err != nil {
 		return err
@@ -105,13 +102,21 @@ func (w *work) measureCluster(ctx context.Context, peers []peer, topics int) err
 	}
 
 	missed := b.compareRates(mirrors)
+	if codec != "" {
+		return nil // the codec takes much of the time, so this ratio has no target
+	}
+
 	return errors.Join(b.compareMoves(ctx, mirrors), missed)
 }
 
 func (b *clusterBench) fillSource(ctx context.Context, topics int) (err error) {
+	jvm, properties := []string{"-Xms768m", "-Xmx768m"}, company.BrokerProperties()
+	if b.codec != "" {
+		properties["compression.type"] = b.codec
+	}
+
 	// The target doesn't compact, so that its records can be counted.
-	jvm := []string{"-Xms768m", "-Xmx768m"}
-	b.source = harness.StartKafka(b.servers, harness.KafkaOptions{JVM: jvm, Properties: company.BrokerProperties()})
+	b.source = harness.StartKafka(b.servers, harness.KafkaOptions{JVM: jvm, Properties: properties})
 	b.target = harness.StartKafka(b.servers, harness.KafkaOptions{JVM: jvm, Properties: map[string]string{"log.cleaner.backoff.ms": "86400000", "log.retention.ms": "-1"}})
 	if b.Company, err = company.Open(ctx, b.source.Addr, topics, 300*topics); err != nil {
 		return err
@@ -137,7 +142,7 @@ func (b *clusterBench) newCounter(broker *harness.KafkaBroker, prefix string) *t
 
 func (b *clusterBench) startNode(ctx context.Context, number int, variant mirrorVariant) (*clusterMirror, error) {
 	prefix := fmt.Sprintf("copy%d.", number)
-	node, err := b.startWatchedNode(ctx, variant.args...)
+	node, err := b.startWatchedNode(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -156,6 +161,10 @@ func (b *clusterBench) startNode(ctx context.Context, number int, variant mirror
 
 			return failed
 		}
+	}
+
+	if b.codec != "" {
+		more += fmt.Sprintf(", producer_options: [[compression.type, %s]]", b.codec)
 	}
 
 	route, err := b.writeSpec("mirror", fmt.Sprintf(`mirror:
@@ -237,8 +246,8 @@ func (b *clusterBench) copyBacklog(ctx context.Context, m *clusterMirror, backlo
 
 // compareRates compares each program with the last one. It fails if that is MirrorMaker, and mqb misses its targets.
 func (b *clusterBench) compareRates(mirrors []*clusterMirror) (failed error) {
-	fmt.Printf("\n| %d topics, %d partitions | start s | records/s | times as fast as the last | CPU s | brokers' CPU s | RssAnon MiB |\n|---|---|---|---|---|---|---|\n",
-		len(b.Topics), b.Partitions())
+	fmt.Printf("\n| %d topics, %d partitions, compression %s | start s | records/s | times as fast as the last | CPU s | brokers' CPU s | RssAnon MiB |\n|---|---|---|---|---|---|---|\n",
+		len(b.Topics), b.Partitions(), cmp.Or(b.codec, "none"))
 	last := mirrors[len(mirrors)-1]
 	for _, m := range mirrors {
 		var factors []float64

@@ -80,6 +80,10 @@ func (b *clusterBench) startMirrorMaker(ctx context.Context, connect *kafkaConne
 	}
 
 	text := fmt.Sprintf(clusterProperties, b.source.Addr, b.target.Addr, mirrorMakerGroups, *clusterTasks, mirrorMakerInterval/time.Second)
+	if b.codec != "" {
+		text += "target.producer.compression.type=" + b.codec + "\n"
+	}
+
 	guarantee := "at-least-once"
 	if *clusterOnce {
 		text, guarantee = text+fmt.Sprintf(exactlyOnceProperties, harness.FreePort(b.servers)), "exactly-once"

@@ -85,7 +85,8 @@ func (w *work) measurePartitions(ctx context.Context, peers []peer) (failed erro
 		return w.measureHot(ctx, "Kafka", (*work).newTopicOutput, size)
 	})
 	run("partitions-mirror", "", manyPartitions, func(size int) error { return w.measureMirror(ctx, peers, size) })
-	run("kafka-cluster", "", clusterTopics, func(topics int) error { return w.measureCluster(ctx, peers, topics) })
+	run("kafka-cluster", "", clusterTopics, func(topics int) error { return w.measureCluster(ctx, peers, topics, "") })
+	run("kafka-cluster-zstd", "", clusterTopics, func(topics int) error { return w.measureCluster(ctx, peers, topics, "zstd") })
 	run("kafka-verify", "", clusterTopics, func(topics int) error { return w.measureVerify(ctx, topics) })
 
 	return failed

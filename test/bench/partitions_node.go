@@ -29,13 +29,13 @@ type watchedNode struct {
 	frozenRevision int64
 }
 
-func (w *work) startWatchedNode(ctx context.Context, args ...string) (*watchedNode, error) {
+func (w *work) startWatchedNode(ctx context.Context) (*watchedNode, error) {
 	dir, err := os.MkdirTemp(w.dir, "node-")
 	if err != nil {
 		return nil, err
 	}
 
-	nodes := &fleet.Fleet{Bin: w.fenced, Dir: dir, TTL: 10 * time.Minute, Args: args}
+	nodes := &fleet.Fleet{Bin: w.fenced, Dir: dir, TTL: 10 * time.Minute}
 	if err := nodes.Start("n1"); err != nil {
 		return nil, err
 	}

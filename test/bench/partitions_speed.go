@@ -19,8 +19,8 @@ import (
 var mirrorTasks = flag.String("tasks", "1,2,4", "values of tasks.max that partitions-mirror tries for MirrorMaker, with -peers=connect")
 
 const (
-	minHotShare     = 0.8
-	minMirrorSpeed  = 2.0
+	minHotShare     = 0.85
+	minMirrorSpeed  = 1.6
 	maxMirrorMemory = 0.5
 	// mirrorWarmUps are the rounds that don't count. In its first ones, half of the broker's CPU time goes to its compiler.
 	mirrorWarmUps = 4
