@@ -221,7 +221,8 @@ func (t *txn) Drop(row int) { t.batch.DropRows([]int{row}) }
 // Truncate implements connectors.Txn.
 func (t *txn) Truncate(n int) { t.batch.Truncate(n) }
 
-// Discard implements connectors.Txn.
+// Discard implements connectors.Txn. The batch becomes a spare, unless the session may still read it. A session answers
+// a request only after the client has finished with all its records.
 func (t *txn) Discard() {
 	if t.isInUse {
 		t.batch.Retire()

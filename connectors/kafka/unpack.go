@@ -51,7 +51,7 @@ type fetched struct {
 	lease   message.Lease
 	copied  []byte // of the response, if records may refer to it
 	slabs   [][]kgo.Record
-	plain   [][]byte // has the decompressed record batches
+	plain   [][]byte // slabs with the decompressed record batches, to which the records refer
 
 	// These describe the record batches that were unpacked.
 	decompressor       kgo.Decompressor
