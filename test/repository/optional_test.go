@@ -26,6 +26,7 @@ var otherInterfaces = []string{
 	"route.outputKeyHolder",                                                            // only http has a key that needs the dlq of an output
 	"codestep.Config",                                                                  // only script runs code
 	"growth.Metered",                                                                   // only the built-in steps can stop inside a batch
+	"edit.memberOperation",                                                             // only some built-in steps work on an index of fields
 	"catalog.divider",                                                                  // only files and buckets are divided by their settings
 	"catalog.failBackInput", "mirrorloop.Input", "mirrorloop.Mirror", "backup.History", // only Kafka has mirrors
 	"changes.unkeyedNamer", "delivery.deliveryNamer", // only the built-in inputs name their records

@@ -94,6 +94,7 @@ func (c *chainMaker) fieldKeys(paths []string) string {
 		quoted[i] = strconv.Quote(path)
 	}
 
+	//advice:none these are settings of generated routes
 	return "fields: [" + strings.Join(quoted, ", ") + "]" + pick(c.dice, "", "", "", ", on_missing: warn", ", on_missing: ignore", ", on_missing: fail")
 }
 
@@ -108,6 +109,7 @@ func (c *chainMaker) edit(step, keys string, result kind, kinds ...kind) string 
 }
 
 func (c *chainMaker) filter() string {
+	//advice:none it is a setting of generated routes
 	return fmt.Sprintf("filter: {expression: %q%s}", c.condition(2), pick(c.dice, "", "", "", ", on_error: drop"))
 }
 
