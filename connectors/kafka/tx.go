@@ -205,15 +205,14 @@ func (t *txn) makeRoom(more int) {
 
 	larger := budget.NewBatch(used+max(more, used), message.Lease{})
 	larger.AppendAll(t.batch)
-	t.batch.Release()
-	t.batch = larger
+	t.replaceBatch(larger)
 }
 
 // Rows implements connectors.Txn.
 func (t *txn) Rows() int { return t.batch.Len() }
 
-// Bytes implements connectors.Txn.
-func (t *txn) Bytes() int { return t.batch.Bytes() }
+// Bytes implements connectors.Txn. The run charges this to its memory, so it counts the unused room of the arena too.
+func (t *txn) Bytes() int { return t.batch.Bytes() + cap(t.batch.Arena) - len(t.batch.Arena) }
 
 // Drop implements connectors.Txn.
 func (t *txn) Drop(row int) { t.batch.DropRows([]int{row}) }
@@ -221,15 +220,18 @@ func (t *txn) Drop(row int) { t.batch.DropRows([]int{row}) }
 // Truncate implements connectors.Txn.
 func (t *txn) Truncate(n int) { t.batch.Truncate(n) }
 
-// Discard implements connectors.Txn. The batch becomes a spare, unless the session may still read it. A session answers
-// a request only after the client has finished with all its records.
-func (t *txn) Discard() {
+// Discard implements connectors.Txn.
+func (t *txn) Discard() { t.replaceBatch(message.NewBatch()) }
+
+// replaceBatch makes the old batch a spare, unless the session may still read it. A session answers a request only after
+// the client has finished with all its records.
+func (t *txn) replaceBatch(next *message.Batch) {
 	if t.isInUse {
 		t.batch.Retire()
 	}
 
 	t.batch.Release()
-	t.batch = message.NewBatch()
+	t.batch = next
 }
 
 // Commit implements connectors.Txn. The brokers compare no versions. They refuse the whole
