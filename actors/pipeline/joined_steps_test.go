@@ -1,3 +1,7 @@
+//go:build !race
+
+// These tests have one goroutine, and would take minutes under the race detector.
+
 package pipeline
 
 import (
@@ -364,8 +368,7 @@ func TestJoinedStepsAllocateNothingForARecord(t *testing.T) {
 	rig, run := runFiveSteps(t, true)
 	rig.alone = 0
 
-	// Under the race detector, a sync.Pool forgets a quarter of its values.
-	if allocations := testing.AllocsPerRun(5, run); allocations > salesInBatch*3/4 || rig.alone > 0 {
+	if allocations := testing.AllocsPerRun(5, run); allocations > salesInBatch/20 || rig.alone > 0 {
 		t.Errorf("%v allocations for %d records, and %d were processed by a step alone", allocations, salesInBatch, rig.alone)
 	}
 }
