@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	"github.com/mqbridge/mqb/internal/cgroup"
 )
@@ -37,6 +38,10 @@ var limits struct {
 	highest  int64 // GOMEMLIMIT, or what the container allows; zero before the first call of Limit
 	// isContained means that the process is killed above highest.
 	isContained bool
+
+	// These are of the last collection.
+	allocated   int64
+	collectedAt time.Time
 }
 
 // Limit reserves memory for messages, and limits that of the process.
@@ -89,8 +94,11 @@ func adjustAfterCollection() {
 		limits.Lock()
 		defer limits.Unlock()
 
-		needed := readUsage().needed(limits.messages, limits.garbage)
-		debug.SetMemoryLimit(max(limits.lowest, min(needed, limits.highest)) + int64(len(ballast)))
+		now, untouched := readUsage(), int64(len(ballast))
+		perSecond := (now.allocated - limits.allocated) / max(time.Since(limits.collectedAt).Milliseconds(), 1) * 1000
+		limits.allocated, limits.collectedAt = now.allocated, time.Now()
+
+		debug.SetMemoryLimit(max(limits.lowest, min(now.needed(limits.messages, limits.garbage, perSecond), limits.highest)) + untouched)
 		adjustAfterCollection()
 	}, struct{}{})
 }
@@ -101,7 +109,7 @@ type usage struct {
 	live        int64
 	scanned     int64 // by each collection
 	pointerFree int64 // the live data that isn't scanned, mostly messages
-	garbage     int64 // what was allocated since the last collection, or not yet swept
+	allocated   int64 // since the start
 }
 
 func readUsage() usage {
@@ -113,12 +121,13 @@ func readUsage() usage {
 		"/gc/heap/live:bytes",
 		"/gc/scan/total:bytes",
 		"/gc/scan/heap:bytes",
+		"/gc/heap/allocs:bytes",
 	)
 
 	live := value[4] - int64(len(ballast))
 	return usage{
 		overhead: value[0] - value[1] - value[2] - value[3],
-		live:     live, scanned: value[5], pointerFree: max(live-value[6], 0), garbage: value[3] - value[4],
+		live:     live, scanned: value[5], pointerFree: max(live-value[6], 0), allocated: value[7],
 	}
 }
 
@@ -126,11 +135,10 @@ func readUsage() usage {
 // cost of collections is then proportional to the allocations. Messages have no pointers and aren't
 // scanned, so they don't raise that room. Data beyond the planned memory raises it by half of its size.
 //
-// Garbage may also take the memory that messages leave unused, so a burst finds room from its start. A process
-// that has little to do doesn't use that room: see rest.
-func (u usage) needed(messages, garbage int64) int64 {
-	unused := max(messages-u.pointerFree, 0)
-	heap := u.live + max(u.scanned+unused, (u.live-messages-headroom)/2, minGarbage, garbage)
+// A busy process gets room for the garbage of a second, as far as messages leave their memory unused.
+func (u usage) needed(messages, garbage, allocatedPerSecond int64) int64 {
+	whileBusy := min(allocatedPerSecond, u.scanned+messages-u.pointerFree)
+	heap := u.live + max(u.scanned, (u.live-messages-headroom)/2, minGarbage, garbage, whileBusy)
 
 	return u.overhead + heap + heap/32 // the collector stays 3 % below its limit
 }

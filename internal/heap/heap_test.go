@@ -66,13 +66,22 @@ func TestAContainerLimitsTheHeapUnlessTheUserDoes(t *testing.T) {
 	}
 }
 
-func TestGarbageMayUseTheMemoryThatMessagesLeave(t *testing.T) {
+func TestGarbageMayUseTheMemoryThatMessagesLeaveWhileTheProcessIsBusy(t *testing.T) {
 	const mib, messages = 1 << 20, 128 << 20
-	for pointerFree, want := range map[int64]int64{0: 168, 64: 104, 128: 40, 140: 40} {
-		live := (30 + pointerFree) * mib
-		got := usage{live: live, scanned: 40 * mib, pointerFree: pointerFree * mib}.needed(messages, 0)
-		if room := (got*32/33 - live) / mib; room != want {
-			t.Errorf("with %d MiB of messages: %d MiB for garbage, want %d", pointerFree, room, want)
+	for _, c := range []struct {
+		name                          string
+		pointerFree, perSecond, wants int64
+	}{
+		{"idle", 0, 5, 40},
+		{"a second of garbage", 0, 100, 100},
+		{"half of the messages", 64, 500, 104},
+		{"all messages", 128, 500, 40},
+		{"more than the messages", 140, 500, 40},
+	} {
+		live := (30 + c.pointerFree) * mib
+		got := usage{live: live, scanned: 40 * mib, pointerFree: c.pointerFree * mib}.needed(messages, 0, c.perSecond*mib)
+		if room := (got*32/33 - live) / mib; room != c.wants {
+			t.Errorf("%s: %d MiB for garbage, want %d", c.name, room, c.wants)
 		}
 	}
 }
@@ -81,7 +90,7 @@ func TestAllowedGarbageRaisesTheLimit(t *testing.T) {
 	const mib = 1 << 20
 	busy := usage{live: 158 * mib, scanned: 40 * mib, pointerFree: 128 * mib}
 	for allowed, want := range map[int64]int64{10: 40, 192: 192} {
-		if room := (busy.needed(128*mib, allowed*mib)*32/33 - busy.live) / mib; room != want {
+		if room := (busy.needed(128*mib, allowed*mib, 500*mib)*32/33 - busy.live) / mib; room != want {
 			t.Errorf("%d MiB are allowed: %d MiB for garbage, want %d", allowed, room, want)
 		}
 	}

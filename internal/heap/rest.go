@@ -36,23 +36,15 @@ func (r *rest) look() {
 	r.allocated, r.least = allocated, min(cmp.Or(r.least, held), held)
 
 	// A collection costs as much as it scans. It comes before the garbage of the next period would exceed that.
-	switch now := readUsage(); {
+	switch {
 	case perPeriod >= restBytes:
-		if r.owed = afterBurst; now.isDueSlowly(perPeriod) {
-			debug.FreeOSMemory()
-		}
-	case held-r.least+perPeriod >= max(minReturned, now.scanned/2):
+		r.owed = afterBurst
+	case held-r.least+perPeriod >= max(minReturned, readUsage().scanned/2):
 		debug.FreeOSMemory()
 		if r.owed = max(r.owed-1, 0); r.owed == 0 {
 			_, r.least = readHeld()
 		}
 	}
-}
-
-// isDueSlowly reports whether a process that makes little garbage for its size has enough for a collection. Thousands
-// of idle partitions never come to rest, and their garbage would slowly fill the room that is meant for bursts.
-func (u usage) isDueSlowly(perPeriod int64) bool {
-	return perPeriod < u.scanned && u.garbage+perPeriod >= u.scanned
 }
 
 // readHeld returns the bytes that were allocated since the start, and those that the runtime holds.

@@ -33,15 +33,3 @@ func TestMemoryOfABurstIsReturnedAtRest(t *testing.T) {
 		t.Error("a process with nothing to return has collected garbage")
 	}
 }
-
-func TestGarbageThatComesSlowlyStaysBelowWhatACollectionScans(t *testing.T) {
-	const mib = 1 << 20
-	for _, c := range []struct {
-		garbage, perPeriod int64
-		isDue              bool
-	}{{40, 20, false}, {60, 20, true}, {60, 500, false}} {
-		if got := (usage{scanned: 80 * mib, garbage: c.garbage * mib}).isDueSlowly(c.perPeriod * mib); got != c.isDue {
-			t.Errorf("%+v: got %v", c, got)
-		}
-	}
-}
