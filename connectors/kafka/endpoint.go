@@ -24,6 +24,7 @@ type endpoint struct {
 	settings settings
 
 	descriptions combine.Group[struct{}, []string, topicResults]
+	lastAnswer   atomic.Pointer[topicResults] // see shareLeaders
 	configs      combine.Group[struct{}, []string, configResults]
 	// partitionCount is that of the last description.
 	partitionCount atomic.Int64

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -176,7 +177,24 @@ func (e *endpoint) askMetadata(ctx context.Context, topics []kmsg.MetadataReques
 	}
 
 	e.partitionCount.Store(int64(partitions))
+	e.shareLeaders(results)
+
 	return results, nil
+}
+
+// shareLeaders gives each topic the map of the last answer if its leaders are the same. Each reader keeps its description,
+// so a topic's memory would otherwise grow with the square of its partitions, and each collection would scan it.
+func (e *endpoint) shareLeaders(results topicResults) {
+	if last := e.lastAnswer.Load(); last != nil {
+		for name, result := range results {
+			if known := (*last)[name].leaders; maps.Equal(known, result.leaders) {
+				result.leaders = known
+				results[name] = result
+			}
+		}
+	}
+
+	e.lastAnswer.Store(new(maps.Clone(results)))
 }
 
 // clusterID asks the brokers for their cluster, without naming a topic.
