@@ -135,9 +135,11 @@ func readUsage() usage {
 // cost of collections is then proportional to the allocations. Messages have no pointers and aren't
 // scanned, so they don't raise that room. Data beyond the planned memory raises it by half of its size.
 //
-// A busy process gets room for the garbage of a second, as far as messages leave their memory unused.
+// A busy process gets room for the garbage of a second, as far as messages leave their memory unused. One that holds
+// many messages gets it at once, however slow its last second was. While partitions start, more room would scatter their
+// lasting objects among the garbage, and the process could never return those pages.
 func (u usage) needed(messages, garbage, allocatedPerSecond int64) int64 {
-	whileBusy := min(allocatedPerSecond, u.scanned+messages-u.pointerFree)
+	whileBusy := min(max(allocatedPerSecond, 3*u.pointerFree), u.scanned+messages-u.pointerFree)
 	heap := u.live + max(u.scanned, (u.live-messages-headroom)/2, minGarbage, garbage, whileBusy)
 
 	return u.overhead + heap + heap/32 // the collector stays 3 % below its limit

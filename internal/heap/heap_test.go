@@ -74,6 +74,7 @@ func TestGarbageMayUseTheMemoryThatMessagesLeaveWhileTheProcessIsBusy(t *testing
 	}{
 		{"idle", 0, 5, 40},
 		{"a second of garbage", 0, 100, 100},
+		{"the start of a burst", 30, 5, 90},
 		{"half of the messages", 64, 500, 104},
 		{"all messages", 128, 500, 40},
 		{"more than the messages", 140, 500, 40},
