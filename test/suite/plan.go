@@ -20,6 +20,10 @@ const sequential = "cluster/plan"
 
 // withoutRace has tests of concurrent packages that run without the race detector.
 var withoutRace = []string{
+	// These have one goroutine, and would take minutes.
+	"TestJoinedStepsDoWhatEachDoesAlone", "TestJoinedStepsDoWhatEachDoesAloneWithOddRecords", "TestJoinedStepsLeaveGrowthToEachStep",
+	"TestJoinedStepsAllocateNothingForARecord", "FuzzJoinedSteps",
+
 	"TestAFullRestartAtNewAddressesKeepsEverything",  // the detector sees a race of a library
 	"TestTenThousandPartitionsArePlacedAndTakenOver", // it would take over a minute
 
