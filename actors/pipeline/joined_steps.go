@@ -48,8 +48,8 @@ func (r *refuser) runJoined(chain []connectors.Middleware, first int, it *item, 
 	return end, true, stop
 }
 
-// appendJoined appends the steps from chain[first] on that can work together. A step for which somebody looks at
-// the batch, such as an Aside, can't follow another one.
+// appendJoined appends the steps from chain[first] on that can work together. An Aside looks at the batch before each
+// step, so it allows none. A FieldWatch does so until its fields have occurred, so its step can only be the first.
 func (r *refuser) appendJoined(steps []joined.Step, chain []connectors.Middleware, first int) []joined.Step {
 	for i := first; i < len(chain) && r.aside == nil; i++ {
 		step, count := joined.StepOf(chain[i]), r.entries.Counts.ofMiddleware(i)

@@ -96,7 +96,7 @@ func Run(steps []Step, batch *message.Batch) *Pass {
 	p := passes.Get().(*Pass)
 	p.removals = append(p.removals[:0], make([]int, len(steps)+1)...)
 
-	// A single step divides a batch that grows more.
+	// A batch that grows more is left to the steps alone, which pass it on in portions.
 	for limit := batch.Bytes() + growth.PortionBytes; len(p.outcomes) < batch.Len(); {
 		if !p.addOutcome(steps, batch) || len(p.texts) > limit {
 			p.release()
