@@ -45,6 +45,8 @@ func newMongoKind(name, parameters string, args ...string) *ServerKind {
 					"--journalCommitInterval", "5",
 					// For the fail points of tests.
 					"--setParameter", "enableTestCommands=1",
+					// Tests count queries in the profiler, which by default drops an entry that waits 1 ms for a lock.
+					"--setParameter", "internalQueryGlobalProfilingLockDeadlineMs=60000",
 					"--setParameter", "diagnosticDataCollectionEnabled=false",
 				}, args...),
 				Ready: func(ctx context.Context) error { return awaitPrimary(ctx, s.Addr) },
