@@ -35,7 +35,19 @@ func (r *Reader) dropBuffers() {
 	}
 }
 
+// dropLargeBuffer is called at the end of the content. That can be the last Read for a long time, since a node reads
+// a file again only if it has changed. A small buffer stays, so that a log that grows by a line makes no garbage.
+func (r *Reader) dropLargeBuffer() {
+	if r.records.bufferBytes() > minBuffer && r.isIdle() {
+		r.dropBuffers()
+	}
+}
+
 func (l *lineRecords) dropBuffer() { l.envelopeBuffer = l.recycle(l.envelopeBuffer) }
+
+func (l *lineRecords) bufferBytes() int { return cap(l.envelopeBuffer) }
+
+func (c *csvRecords) bufferBytes() int { return cap(c.buffer) }
 
 func (c *csvRecords) dropBuffer() {
 	c.seekTo(c.position.Offset)

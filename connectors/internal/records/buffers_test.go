@@ -41,6 +41,28 @@ func TestAnIdleFileHoldsNoBuffers(t *testing.T) {
 	expect(`{"id":"2"}`)
 }
 
+// Regression: the buffer stayed until the next Read, which a node leaves out while the file doesn't change.
+func TestTheReadThatFindsTheEndFreesALargeBuffer(t *testing.T) {
+	t.Parallel()
+	text := strings.Repeat(strings.Repeat("1", 99)+"\n", 4000)
+	for name, cfg := range map[string]fileconfig.Config{
+		"csv":       {Format: "csv", CSV: fileconfig.CSVConfig{Columns: []string{"a"}}},
+		"envelopes": {Format: "normal"},
+		"multiline": {Format: "raw", Multiline: &fileconfig.MultilineConfig{FirstLine: "^1", MaxLines: 2}},
+	} {
+		reader := newRig(t, cfg, text).mustOpen(message.Position{})
+		reader.exitOnEmpty = false
+
+		for _, content := range []string{text, text + text} {
+			write(t, reader.path, content)
+			got, _, err := drain(t, reader)
+			if held := reader.records.bufferBytes(); !errors.Is(err, connectors.ErrEndOfInput) || len(got) != 4000 || held > minBuffer {
+				t.Errorf("%s: %d records, then %v, and a buffer of %d bytes", name, len(got), err, held)
+			}
+		}
+	}
+}
+
 // Each open reader has its own buffers. One large record in each of many files must not leave all
 // buffers large (invariant 8).
 func TestALargeRecordDoesNotLeaveItsBufferToTheReader(t *testing.T) {

@@ -39,6 +39,8 @@ func (*multilineRecords) newBlockDecoder() blockDecoder { return nil }
 
 func (m *multilineRecords) dropBuffer() { m.buffer = nil }
 
+func (m *multilineRecords) bufferBytes() int { return cap(m.buffer) }
+
 func (m *multilineRecords) fillBatch(ctx context.Context, b *message.Batch, final bool) error {
 	m.holdsLines = false
 	size := m.usefulBuffer(m.position.Offset, disk.BlockBytes)

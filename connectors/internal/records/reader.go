@@ -37,6 +37,8 @@ type recordReader interface {
 	newBlockDecoder() blockDecoder
 	// dropBuffer frees memory at the end of the file.
 	dropBuffer()
+	// bufferBytes returns the memory that dropBuffer would free.
+	bufferBytes() int
 }
 
 // Reader reads one file for one run.
@@ -285,6 +287,7 @@ func (r *Reader) Read(ctx context.Context) (*message.Batch, error) {
 		}
 
 		r.wasAtEnd, r.hasRest = true, rest > 0 || torn
+		r.dropLargeBuffer()
 		if err := r.checkHead(); err != nil {
 			return nil, err
 		}
