@@ -16,7 +16,7 @@ linters:
         - G115 # sizes and offsets are bounded where they are read
         - G118 # go vet finds contexts that nobody cancels
         - G202 # names in SQL are quoted, and values are bound or quoted for their type
-        - G304 # the paths of routes go through internal/access, the others are the operator's
+        - G304 # the paths of routes go through internal/security/access, the others are the operator's
     misspell:
       ignore-rules: [mosquitto]
     revive:

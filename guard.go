@@ -5,7 +5,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // callGuard spares plugins from concurrency. The engine closes a reader or a writer to interrupt its

@@ -3,7 +3,7 @@ package actors
 import (
 	"time"
 
-	"github.com/mqbridge/mqb/internal/bottleneck"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -4,9 +4,9 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // addAdvice gives a way out to an error that stops a partition at its position. It completes a remedy.Advice of a connector,
@@ -50,7 +50,7 @@ func (a *attempt) adviseOn(err error, partition remedy.Partition) string {
 	switch class := connectors.Classify(err); {
 	case class == connectors.ClassGap:
 		return "restore the input if you can; " + remedy.PositionUnusable(partition)
-	case class == connectors.ClassForeign && !errors.As(err, new(*version.TooNewError)):
+	case class == connectors.ClassForeign && !errors.As(err, new(*stateformat.TooNewError)):
 		return "check that the route names the right input; " + remedy.PositionUnusable(partition)
 	case class == connectors.ClassRegressed && !a.hasClaimed:
 		return remedy.RecordDamaged(partition)

@@ -17,16 +17,16 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/displaced"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/rewind"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -298,7 +298,7 @@ type openLeg struct {
 	prepared connectors.Prepared // nil once the writer owns the connection
 	claim    connectors.Claim
 	writer   connectors.Writer
-	removals *removal.Output // see checkLoops
+	removals *deleteguard.Output // see checkLoops
 	// rereads: other records may now be before its position, so it must not skip them.
 	rereads bool
 }
@@ -357,7 +357,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 	}
 
 	hook.At("run.claimed")
-	delaying, cuts := rewind.Delay(opening, claim.Record.WasSet)
+	delaying, cuts := resume.DelayCuts(opening, claim.Record.WasSet)
 	defer func() {
 		// These two may follow a restored store. After any other failure, the input will send these records again, perhaps to another output.
 		if class := connectors.Classify(err); class != connectors.ClassGap && class != connectors.ClassRegressed {
@@ -397,7 +397,7 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 // openRun adds the middlewares, the outputs and the reader to a run. After an error, the caller
 // still closes the legs.
-func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run *pipeline.Config, cuts *rewind.Queue) (err error) {
+func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run *pipeline.Config, cuts *resume.CutQueue) (err error) {
 	if t, ok := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type); ok {
 		source := t.Source(rt.spec.Input.Config)
 		run.Unpositioned = source.Resume != route.ResumeAtPosition
@@ -479,7 +479,7 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 
 	if rt.output == nil {
 		claim.Record = legs[0].claim.Record
-		removal.SetDisplaced(&claim.Removals, removal.Displaced(legs[0].claim.Removals))
+		deleteguard.SetDisplaced(&claim.Removals, deleteguard.Displaced(legs[0].claim.Removals))
 	}
 
 	next := claim.Record
@@ -497,7 +497,7 @@ func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
 	l.claim.Removals.Output = l.removals
 	rows := displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
 	rows.Advice = remedy.SwapInterrupted(l.claim.Spec)
-	removal.SetDisplaced(&l.claim.Removals, rows)
+	deleteguard.SetDisplaced(&l.claim.Removals, rows)
 
 	l.writer, err = l.prepared.Open(ctx, l.claim)
 	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {

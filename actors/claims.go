@@ -11,9 +11,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/recordmove"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -96,12 +95,12 @@ func (a *attempt) moveRouteRecord(ctx context.Context, rt *runtime, claim connec
 		return err
 	}
 
-	from := recordmove.Holder(mark, rt.stores)
+	from := resume.Holder(mark, rt.stores)
 	if from == nil {
 		return nil // the claim refuses it
 	}
 
-	moved, err := recordmove.Move(ctx, from, rt.store, *mark, a.newClaimRequest(&claim))
+	moved, err := resume.MoveRecord(ctx, from, rt.store, *mark, a.newClaimRequest(&claim))
 	if err != nil {
 		return err
 	}
@@ -125,9 +124,9 @@ func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
 
 // newClaim returns the claim that the connectors get, without its record.
 func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *route.Spec) connectors.Claim {
-	cfg, start := &a.node.cfg, seekfrom.Usual
+	cfg, start := &a.node.cfg, resume.Usual
 	if a.route.AfterCopies && !a.route.IsRewound(a.want.Partition.ID) {
-		start = seekfrom.AfterCopies
+		start = resume.AfterCopies
 	}
 
 	return connectors.Claim{
@@ -173,7 +172,7 @@ func (a *attempt) loadRecordOf(ctx context.Context, rt *runtime, partition strin
 			return checkpoint.Record{}, err
 		}
 
-		store = cmp.Or(recordmove.Holder(mark, rt.stores), store)
+		store = cmp.Or(resume.Holder(mark, rt.stores), store)
 	}
 
 	record, err := loadCommitted(ctx, store, a.recordKeyOf(partition, connectors.LegOut))

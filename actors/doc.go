@@ -26,7 +26,7 @@
 // The first three steps need no message, so a further panic can't prevent them. A new actor of a partition
 // waits until the old one has gone. A partition that is wedged thus delays only itself.
 //
-// A panic in a run, or in work that it shares with other runs, is an error of class bug (internal/panics).
+// A panic in a run, or in work that it shares with other runs, is an error of class bug (internal/failure/panics).
 // It ends the run, and the actor retries as after other errors.
 //
 // # States of a partition

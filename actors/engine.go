@@ -12,9 +12,9 @@ import (
 
 	"github.com/anthdm/hollywood/actor"
 
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook/actorhook"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // engine starts and supervises actors. It wraps the parts of hollywood that we use, so that it can be replaced.

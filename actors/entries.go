@@ -7,9 +7,9 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/codestep"
-	"github.com/mqbridge/mqb/internal/spare"
-	"github.com/mqbridge/mqb/internal/steppath"
+	"github.com/mqbridge/mqb/internal/step/codestep"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -17,7 +17,7 @@ import (
 type listedStage struct {
 	connectors.Stage
 	middleware *route.Middleware
-	share      *spare.Share // nil unless it is pure
+	share      *sparecpu.Share // nil unless it is pure
 }
 
 // replayEntry is a step at which a dead letter can enter the route again. It is named after the type of

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 // twoFacedStore has one record for callers that accept an old one. It has no current one if that is the zero record.

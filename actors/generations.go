@@ -9,10 +9,10 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/sharing"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -32,7 +32,7 @@ type claimedRun struct {
 	// endTurn lets the next partition of the route start.
 	endTurn func()
 	// shared has the sessions that the run shares with others, by the key of the record that may name them.
-	shared map[string]sharing.Session
+	shared map[string]resume.SharedSession
 }
 
 // closeOutputs releases everything but the claim.
@@ -70,14 +70,14 @@ const (
 
 // noteSessions is called after the claims, also if they have failed: a claim may have succeeded without a reply.
 func (c *claimedRun) noteSessions() {
-	c.shared = map[string]sharing.Session{}
+	c.shared = map[string]resume.SharedSession{}
 	for _, leg := range c.legs {
 		key := leg.claim.Key
 		if c.rt.output == nil {
 			key = c.claim.Key
 		}
 
-		if session, ok := leg.prepared.(sharing.Session); ok && key != "" {
+		if session, ok := leg.prepared.(resume.SharedSession); ok && key != "" {
 			c.shared[key] = session
 		}
 	}

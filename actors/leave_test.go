@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/sharing"
+	"github.com/mqbridge/mqb/internal/resume"
 )
 
 // silentSession never confirms that a run has left.
@@ -21,7 +21,7 @@ func TestARunHurriesOutOfItsSessionOnlyIfSomebodyWaits(t *testing.T) {
 			patience, cancel := context.WithTimeout(t.Context(), awaitedAfter)
 			defer cancel()
 
-			began, run := time.Now(), &claimedRun{shared: map[string]sharing.Session{"key": silentSession{}}}
+			began, run := time.Now(), &claimedRun{shared: map[string]resume.SharedSession{"key": silentSession{}}}
 			if run.leaveSessions(patience); time.Since(began) != want {
 				t.Errorf("awaited after %v, it gave up after %v, want %v", awaitedAfter, time.Since(began), want)
 			}

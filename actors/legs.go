@@ -10,9 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/restored"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -71,7 +71,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	case route.ResumeAtPosition:
 		start = slowestPosition(claim.Record, records)
 		for i, leg := range legs {
-			if restored.IsBehind(claim.Record, previous[i], leg.claim.Record) {
+			if resume.LegWentBack(claim.Record, previous[i], leg.claim.Record) {
 				number, isNumbered := leg.claim.Record.Position.Number()
 				return leg.describeError(fault.OlderLeg(fmt.Errorf("%w: its position is before that of the route", checkpoint.ErrRegressed), number, isNumbered))
 			}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/outage"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"

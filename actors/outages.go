@@ -8,9 +8,9 @@ import (
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/flow/outage"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 // fenceReader is a connectors.DirectWriter, which keeps its fence outside the checkpoint record.

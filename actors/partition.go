@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cpu"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -169,7 +169,7 @@ func (a *partitionActor) launchAttempt(state partitionState, work func(*attempt,
 	a.attempts.Go(func() {
 		defer softStop(nil)
 		self.guard("attempt", func() {
-			cpu.ChargeTo(at.route.Name)
+			resources.ChargeTo(at.route.Name)
 			out := at.runAlone(ctx, work)
 			cancel()
 			self.send(attemptEnded{at, out})

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -266,7 +266,7 @@ func (r *round) commitPlan(ctx context.Context, rest *runtime) error {
 // resume carries out the plan of an interrupted replay. Only its record knows which letters are written.
 func (r *round) resume(ctx context.Context) error {
 	err := json.Unmarshal([]byte(r.claim.Record.Source), &r.plan)
-	if tooNew := version.Check("the interrupted replay", r.plan.V, roundPlanFormat); tooNew != nil {
+	if tooNew := stateformat.Check("the interrupted replay", r.plan.V, roundPlanFormat); tooNew != nil {
 		return tooNew
 	}
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // maxRoundedColumns bounds the memory and the series of a metric, since the input may control the names.

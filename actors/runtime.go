@@ -13,13 +13,13 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/reads"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/internal/tracing"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -35,7 +35,7 @@ type runtime struct {
 	source  connectors.Source
 	stages  []connectors.Stage // before the output
 	workers int                // number of concurrent middleware chains
-	share   *spare.Share       // of the node's CPUs
+	share   *sparecpu.Share    // of the node's CPUs
 	legs    []*legRuntime      // one for each of spec.Outputs
 	output  *branchRuntime     // nil if the output isn't composed
 	store   checkpoint.Store   // of the route's record
@@ -97,7 +97,7 @@ type runtimeKey struct {
 type runtimes struct {
 	cfg     Config
 	flushes sync.Map // see flushTraces
-	turns   *spare.Turns
+	turns   *sparecpu.Turns
 	// fallback is the dlq of the steps that have none. Only a replay may have it.
 	fallback deadLetterSink
 
@@ -114,7 +114,7 @@ type runtimeEntry struct {
 }
 
 func newRuntimes(cfg Config) *runtimes {
-	return &runtimes{cfg: cfg, turns: spare.NewTurns(spare.CPUs), open: map[runtimeKey]*runtimeEntry{}}
+	return &runtimes{cfg: cfg, turns: sparecpu.NewTurns(sparecpu.CPUs), open: map[runtimeKey]*runtimeEntry{}}
 }
 
 // acquire returns the runtime of a route generation and a function that releases it. It reads the route's
@@ -370,7 +370,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		if branch.request != nil {
 			// Without a caller, it gets refusals anyway. Their metadata changes only if it reads the status.
 			replies, isChecked := checksBeforeReply(way.Endpoint)
-			branch.forwardsStatus = slices.Contains(reads.Of(way.Endpoint).Metadata, fault.RequestStatusKey) || replies && isChecked
+			branch.forwardsStatus = slices.Contains(steppath.ReadBy(way.Endpoint).Metadata, fault.RequestStatusKey) || replies && isChecked
 		}
 	}
 
@@ -381,7 +381,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 // of a request. Otherwise a caller could get its refused message back as a success.
 func checksBeforeReply(e *route.Endpoint) (replies, isChecked bool) {
 	count := func(e *route.Endpoint) int {
-		return len(slices.DeleteFunc(reads.Of(e).Metadata, func(key string) bool { return key != fault.RequestErrorKey }))
+		return len(slices.DeleteFunc(steppath.ReadBy(e).Metadata, func(key string) bool { return key != fault.RequestErrorKey }))
 	}
 
 	own := count(e)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/loop"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 )
 
 // checkLoops asks the servers whether a route captures its own writes, and tells each leg what it may delete.
@@ -14,15 +14,15 @@ import (
 //
 // With isCatchingUp, it refuses no loop. For example, an older generation must finish before the one that fixes
 // the loop can run. The drainer of an outbox needs no check, since an outbox takes no changes for a table.
-func (rt *runtime) checkLoops(ctx context.Context, legs []*openLeg, isCatchingUp bool, log *slog.Logger) (removal.Run, error) {
+func (rt *runtime) checkLoops(ctx context.Context, legs []*openLeg, isCatchingUp bool, log *slog.Logger) (deleteguard.Run, error) {
 	input, captures := connectors.As[loop.Input](rt.source)
-	run := removal.Run{IsCaptured: true}
+	run := deleteguard.Run{IsCaptured: true}
 	for _, leg := range legs {
 		leg.removals = rt.spec.RemovalsOf(leg.OutputLeg)
 		if captures && (!isCatchingUp || leg.removals.GetsRemovals || leg.removals.SelectsRows) {
 			result, err := loop.Checker{Spec: rt.spec, Leg: leg.OutputLeg, Input: input, RefusesNothing: isCatchingUp}.Check(ctx, leg.sink)
 			if err != nil {
-				return removal.Run{}, leg.describeError(err)
+				return deleteguard.Run{}, leg.describeError(err)
 			}
 
 			result.Log(ctx, log)

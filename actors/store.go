@@ -8,9 +8,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	"github.com/mqbridge/mqb/internal/sqlconns"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -59,6 +58,6 @@ func openStore(ctx context.Context, registry *connectors.Registry, spec *route.S
 		return nil, connectors.Permanent(fmt.Errorf("checkpoint_store of route %s: %w", spec.Name, err), "")
 	}
 
-	ctx = pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(env.Scope), Route: spec.Name})
+	ctx = pool.NewContext(ctx, pool.Options{Servers: pool.OfNode(env.Scope), Route: spec.Name})
 	return registry.OpenStore(access.NewContext(ctx, spec.Access), spec.CheckpointStore)
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook/actorhook"
-	"github.com/mqbridge/mqb/internal/panics"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )

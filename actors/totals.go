@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 

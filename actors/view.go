@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 type buggyFinder struct{}

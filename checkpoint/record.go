@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // recordVersion is the version of the record format.
@@ -71,7 +71,7 @@ func Decode(data []byte) (Record, error) {
 
 	// The version comes first, since the fields of a newer format may have other types.
 	err := json.Unmarshal(data, &rec)
-	if tooNew := version.Check("it", rec.V, recordVersion); tooNew != nil {
+	if tooNew := stateformat.Check("it", rec.V, recordVersion); tooNew != nil {
 		return rec, fmt.Errorf("%w release: %w", ErrForeign, tooNew)
 	}
 

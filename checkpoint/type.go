@@ -3,7 +3,7 @@ package checkpoint
 import (
 	"context"
 
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )

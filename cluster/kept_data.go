@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/lease"
 )
 

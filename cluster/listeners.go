@@ -2,7 +2,7 @@ package cluster
 
 import (
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )

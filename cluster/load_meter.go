@@ -10,7 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/cpu"
+	"github.com/mqbridge/mqb/internal/flow/resources"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -64,7 +64,7 @@ func (n *Node) measureLoad(runner Runner) {
 func (m *loadMeter) current() lease.Load { return *cmp.Or(m.published.Load(), new(lease.Load)) }
 
 // add takes the measurements of one interval.
-func (m *loadMeter) add(now time.Time, usage cpu.Usage, activities []actors.Activity) {
+func (m *loadMeter) add(now time.Time, usage resources.Usage, activities []actors.Activity) {
 	elapsed := max(now.Sub(m.measuredAt), time.Millisecond).Seconds()
 	reads := m.countReads(activities)
 	costs := divideUsage(usage, activities, reads)
@@ -113,7 +113,7 @@ func (m *loadMeter) countReads(activities []actors.Activity) []float64 {
 }
 
 // divideUsage returns the CPUs that each partition has used. Without a profile, all records cost the same.
-func divideUsage(usage cpu.Usage, activities []actors.Activity, reads []float64) []float64 {
+func divideUsage(usage resources.Usage, activities []actors.Activity, reads []float64) []float64 {
 	var allReads float64
 	routeReads, routeSizes := map[string]float64{}, map[string]float64{}
 	for i, activity := range activities {
@@ -126,10 +126,10 @@ func divideUsage(usage cpu.Usage, activities []actors.Activity, reads []float64)
 	for i, activity := range activities {
 		switch used := usage.Routes[activity.Route]; {
 		case usage.Routes == nil:
-			costs[i] = max(usage.Used-cpu.Quiet, 0) * reads[i] / max(allReads, 1)
+			costs[i] = max(usage.Used-resources.Quiet, 0) * reads[i] / max(allReads, 1)
 		case routeReads[activity.Route] > 0:
 			costs[i] = used * reads[i] / routeReads[activity.Route]
-		case used > cpu.Quiet: // more than polling, such as a long copy that counts its rows at the end
+		case used > resources.Quiet: // more than polling, such as a long copy that counts its rows at the end
 			costs[i] = used / routeSizes[activity.Route]
 		}
 	}

@@ -12,12 +12,12 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/events"
-	"github.com/mqbridge/mqb/internal/cpu"
+	"github.com/mqbridge/mqb/internal/flow/resources"
 	"github.com/mqbridge/mqb/lease"
 )
 
 // measureRates returns the load after some intervals in which each activity is that of one second.
-func measureRates(meter *loadMeter, intervals int, usage cpu.Usage, rates ...actors.Activity) lease.Load {
+func measureRates(meter *loadMeter, intervals int, usage resources.Usage, rates ...actors.Activity) lease.Load {
 	for range intervals {
 		totals := slices.Clone(rates)
 		for i := range totals {
@@ -45,7 +45,7 @@ func TestTheMeterDividesTheCPUByRouteAndThenByRecords(t *testing.T) {
 		{Route: "polls", Partition: "0"},
 		{Route: "copy", Partition: "0", Unresumable: true},
 	}
-	usage := cpu.Usage{Capacity: 2, Used: 1.5, Routes: map[string]float64{"costly": 0.8, "topic": 0.4, "polls": 0.01, "copy": 0.2}}
+	usage := resources.Usage{Capacity: 2, Used: 1.5, Routes: map[string]float64{"costly": 0.8, "topic": 0.4, "polls": 0.01, "copy": 0.2}}
 	want := lease.Load{Capacity: 2, Overhead: 0.1, Routes: loads{
 		"costly": {"0": {CPU: 0.8}}, "topic": {"hot": {CPU: 0.3}, "warm": {CPU: 0.1}}, "slow-output": {"0": {Writing: 0.9}},
 		"cheap": {"0": {CPU: 0.002}}, "copy": {"0": {CPU: 0.2, Unresumable: true}},
@@ -56,12 +56,12 @@ func TestTheMeterDividesTheCPUByRouteAndThenByRecords(t *testing.T) {
 		t.Errorf("got %+v\nwant %+v", got, want)
 	}
 
-	if got := measureRates(meter, idleIntervals, cpu.Usage{Capacity: 2}, actors.Activity{Route: "costly", Partition: "0"}); got.Routes != nil {
+	if got := measureRates(meter, idleIntervals, resources.Usage{Capacity: 2}, actors.Activity{Route: "costly", Partition: "0"}); got.Routes != nil {
 		t.Errorf("after the work has ended: %+v", got)
 	}
 
-	want = lease.Load{Capacity: 1, Overhead: cpu.Quiet, Routes: loads{"topic": {"hot": {CPU: 0.6}, "warm": {CPU: 0.2}}}}
-	if got := measureRates(&loadMeter{}, 30, cpu.Usage{Capacity: 1, Used: 0.8 + cpu.Quiet}, rates[1:4]...); !reflect.DeepEqual(got, want) {
+	want = lease.Load{Capacity: 1, Overhead: resources.Quiet, Routes: loads{"topic": {"hot": {CPU: 0.6}, "warm": {CPU: 0.2}}}}
+	if got := measureRates(&loadMeter{}, 30, resources.Usage{Capacity: 1, Used: 0.8 + resources.Quiet}, rates[1:4]...); !reflect.DeepEqual(got, want) {
 		t.Errorf("without a profile: got %+v\nwant %+v", got, want)
 	}
 }
@@ -73,7 +73,7 @@ func TestALargeLoadKeepsItsSumAndWhatMattersMost(t *testing.T) {
 		rates = append(rates, actors.Activity{Route: "r", Partition: fmt.Sprint(strings.Repeat("long/", 40), i), Read: 1})
 	}
 
-	load := measureRates(&loadMeter{}, 2, cpu.Usage{Capacity: 4, Used: 2, Routes: map[string]float64{"r": 2}}, rates...)
+	load := measureRates(&loadMeter{}, 2, resources.Usage{Capacity: 4, Used: 2, Routes: map[string]float64{"r": 2}}, rates...)
 	if size := len(lease.Encode(load)); size > maxLoadBytes || load.Routes["r"]["hot"].CPU != 1 || !load.Routes["r"]["copy"].Unresumable || roundTo(load.Used(), 100) != 2 {
 		t.Fatalf("%d bytes, %v used, hot %+v, copy %+v", size, load.Used(), load.Routes["r"]["hot"], load.Routes["r"]["copy"])
 	}
@@ -101,9 +101,9 @@ func (w *testCluster) startMeasured(name string) *member {
 			runner = costlyRunner{inner.(*fakeRunner)}
 			return runner, err
 		}
-		cfg.MeasureCPU = func() cpu.Usage {
+		cfg.MeasureCPU = func() resources.Usage {
 			calls++
-			usage := cpu.Usage{Capacity: 1, Used: 0.01 * float64(calls%3), Routes: map[string]float64{}}
+			usage := resources.Usage{Capacity: 1, Used: 0.01 * float64(calls%3), Routes: map[string]float64{}}
 			busy := slices.DeleteFunc(runner.Activities(), func(a actors.Activity) bool { return !strings.HasPrefix(a.Route, "busy") })
 			for _, activity := range busy {
 				usage.Used, usage.Routes[activity.Route] = 1, 1/float64(len(busy))

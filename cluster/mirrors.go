@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -16,10 +16,10 @@ import (
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/cluster/plan"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cpu"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/version"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/outage"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 )
@@ -88,7 +88,7 @@ type Config struct {
 }
 
 // CPUUsage is the result of Config.MeasureCPU.
-type CPUUsage = cpu.Usage
+type CPUUsage = resources.Usage
 
 // Runner runs the partitions of this node. *actors.Node implements it.
 type Runner interface {
@@ -240,7 +240,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer close(n.done)
 
 	uid, err := n.clusterUID(ctx)
-	if errors.As(err, new(*version.TooNewError)) {
+	if errors.As(err, new(*stateformat.TooNewError)) {
 		return err
 	}
 
@@ -318,7 +318,7 @@ func (n *Node) clusterUID(ctx context.Context) (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		err := n.keys.CheckFormat(ctx, n.cfg.Coordinator)
-		if errors.As(err, new(*version.TooNewError)) {
+		if errors.As(err, new(*stateformat.TooNewError)) {
 			return "", backoff.Permanent(err)
 		}
 

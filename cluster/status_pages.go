@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/cluster/internal/statuses"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/lease"
 )
 

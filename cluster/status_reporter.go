@@ -10,8 +10,8 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/internal/statuses"
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // restTime is the time between two steps that look at all rows. It is shorter than the usual rest,

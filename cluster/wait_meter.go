@@ -3,7 +3,7 @@ package cluster
 import (
 	"iter"
 
-	"github.com/mqbridge/mqb/internal/bottleneck"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/flow/outage"
+	"github.com/mqbridge/mqb/internal/resume"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -105,7 +105,7 @@ type Claim struct {
 	// safe for concurrent use, and may be nil.
 	Rounded func(column string)
 	// Removals limits what the route deletes.
-	Removals removal.Run
+	Removals deleteguard.Run
 	// SetUnresumable says whether the run is in a long copy that the next run would start again. The scheduler
 	// then doesn't move the partition for balance. It is false at the start of each run, and may be nil.
 	SetUnresumable func(isUnresumable bool)
@@ -522,4 +522,4 @@ type Range struct{ First, Last int64 }
 func (r Range) Covers(n int64) bool { return r.First <= n && n <= r.Last }
 
 // StartRule refines where a partition without a position begins. Only the built-in Kafka input needs it.
-type StartRule = seekfrom.Start
+type StartRule = resume.Start

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -3,7 +3,7 @@ package connectors
 import (
 	"context"
 
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // LeftoverLister is a Source or a Sink whose runs leave something in its system that outlasts the route.

@@ -57,7 +57,7 @@ import (
 //	Completer                  Writer        makes committed records visible later
 //	TxSink                     Sink          stores the positions itself (RepeatByTransaction)
 //	TxWriter                   Writer        commits rows with their position (RepeatByTransaction)
-//	sharing.Session*           Prepared      shares its session with other runs
+//	resume.SharedSession*      Prepared      shares its session with other runs
 //	LoadWriter                 Writer        commits once, at the end of the input (Load)
 //	PartWriter                 Writer        names immutable parts by position (RepeatByName)
 //	PartSetWriter              Writer        makes several parts at once
@@ -175,7 +175,7 @@ import (
 //	route.FieldComputer        config        names the fields that it computes from
 //	route.KeyTracer            config        knows where a key's values come from
 //	route.RowUnpacker          config        takes rows apart
-//	removal.FieldKeeper*       config        leaves some fields alone
+//	deleteguard.FieldKeeper*    config        leaves some fields alone
 //	steppath.TombstoneRule*    config        says what becomes of tombstones
 //	tracing.Step*              config        turns tracing on
 func As[T any](component any) (found T, ok bool) {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/message"
 )
 

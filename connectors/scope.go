@@ -1,6 +1,6 @@
 package connectors
 
-import "github.com/mqbridge/mqb/internal/scope"
+import "github.com/mqbridge/mqb/internal/lib/scope"
 
 // Scope holds what the routes of one node share and what outlives their runs, such as open ports
 // and topics in memory. Each node has its own, so that several can run in one process. The zero

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/message"
 )
 

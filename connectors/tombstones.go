@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/step/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

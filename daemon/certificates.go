@@ -18,8 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/mqbridge/mqb/internal/durable"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 )
 
 // The files of mqbd certificates.

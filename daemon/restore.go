@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease/kv"
 	"github.com/mqbridge/mqb/lease/raft"
 )
@@ -49,7 +49,7 @@ foreign, use mqbctl checkpoint adopt.`,
 			}
 			defer f.Close()
 			err = raft.Restore(filepath.Join(o.DataDir, "raft"), o.Name, o.AdvertisedAddress(o.Listen), bufio.NewReader(f))
-			var tooNew *version.TooNewError
+			var tooNew *stateformat.TooNewError
 			switch {
 			case errors.Is(err, raft.ErrNotEmpty):
 				return &api.Error{Message: err.Error(), Code: api.CodeRefused, Hint: "choose an empty --data-dir, since restore never overwrites the state of a node"}

@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/cluster/host"
-	"github.com/mqbridge/mqb/internal/heap"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // runNode runs the node until soft ends. It then hands over its partitions, until the drain
@@ -20,8 +20,8 @@ import (
 func runNode(soft, hard context.Context, o options, logTo io.Writer) error {
 	log := newLogger(o, logTo)
 	slog.SetDefault(log)
-	heap.Limit(o.Memory)
-	heap.AllowGarbage(o.SpareMemory)
+	resources.LimitHeap(o.Memory)
+	resources.AllowGarbage(o.SpareMemory)
 
 	o.Log, o.MayProfile = log, !servesProfiles()
 	o.Limits.Private = []string{o.config, o.Routes}

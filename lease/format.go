@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -27,7 +27,7 @@ func (k Keys) CheckFormat(ctx context.Context, coordinator Coordinator) error {
 		return fmt.Errorf("read %s: %w", k.Format(), err)
 	}
 
-	return version.Check("the cluster's state in the coordinator", stored, KeysFormat)
+	return stateformat.Check("the cluster's state in the coordinator", stored, KeysFormat)
 }
 
 // RouteFormat is the version of stored routes: of the fields of Route, and of the meaning of its
@@ -38,11 +38,11 @@ const RouteFormat = 1
 // CheckFormat refuses a route that a newer release stored. Such a route must not be run, changed
 // or deleted.
 func (r *Route) CheckFormat(name string) error {
-	if err := version.Check("route "+name, r.Format, RouteFormat); err != nil {
+	if err := stateformat.Check("route "+name, r.Format, RouteFormat); err != nil {
 		return err
 	}
 
-	return version.Check("the message id scheme of route "+name, r.IDFormat, message.IDFormat)
+	return stateformat.Check("the message id scheme of route "+name, r.IDFormat, message.IDFormat)
 }
 
 // UnmarshalJSON accepts fields of another type in a route of a newer format. Such a route then

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // HistoryLength is the maximum length of a History.

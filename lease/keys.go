@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // Keys returns the keys of one cluster in the coordinator. Names of routes, partitions

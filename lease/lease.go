@@ -11,7 +11,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v6"
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Mirror keeps a copy of all keys under a prefix. It lists and watches, and lists again

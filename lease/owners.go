@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // ErrNotAssigned means that the partition is no longer assigned to this node, or that

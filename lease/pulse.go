@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/timeline"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/lease/internal/timeline"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // MinTTL is the shortest TTL of a session's lease. With less, a short pause of the

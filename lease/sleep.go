@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // Sleep describes a partition that has no run, because its input is at its end. Only the owner stores it,

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // AllTotals is the prefix of all Totals, or of those of one route's uid.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/mqbridge/mqb/internal/memory"
+	"github.com/mqbridge/mqb/internal/flow/memshare"
 )
 
 // Budget bounds the memory of all batches in this process (invariant 8). Readers
@@ -17,7 +17,7 @@ import (
 // besides its delivered batches while it waits for more.
 type Budget struct {
 	size   int64
-	ledger *memory.Ledger
+	ledger *memshare.Ledger
 	holder string
 	spares *spares
 
@@ -38,7 +38,7 @@ const DefaultBudget = 128 << 20
 
 // NewBudget returns a budget of size bytes.
 func NewBudget(size int64) *Budget {
-	return &Budget{size: size, ledger: memory.NewLedger(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}, dropped: droppedSpares{}}}
+	return &Budget{size: size, ledger: memshare.NewLedger(size), spares: &spares{size: size, stacks: map[spareKind]spareStack{}, dropped: droppedSpares{}}}
 }
 
 // For returns the budget as one of its holders sees it. Holders share it fairly, and statuses show their names,

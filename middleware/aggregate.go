@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/reads"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"
 )
@@ -89,7 +89,7 @@ type AggregateConfig struct {
 // readsFields reports whether it needs a field of the payload. To its expressions, the state is a field too.
 func (c *AggregateConfig) readsFields() bool {
 	return c.time != nil || slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool {
-		named := reads.Of(AggregateEntry{Key: e.Key, Expression: e.Expression, Output: e.Output}).Fields
+		named := steppath.ReadBy(AggregateEntry{Key: e.Key, Expression: e.Expression, Output: e.Output}).Fields
 
 		return slices.ContainsFunc(named, func(name string) bool { return name != "state" }) ||
 			slices.ContainsFunc(e.fields, func(f aggregateField) bool { return f.value != nil })

@@ -12,8 +12,8 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
@@ -316,7 +316,7 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 			return nil, fmt.Errorf("%s is missing or not a number", f.path)
 		}
 
-		if jsonfield.HasDecimalComma(b.Row(i).Table) && convert.MayGroupThousands([]byte(value.Str), '.') {
+		if jsonfield.HasDecimalComma(b.Row(i).Table) && colconv.MayGroupThousands([]byte(value.Str), '.') {
 			m.stage.warnings.warnOfPoint(m.log, f.path)
 		}
 

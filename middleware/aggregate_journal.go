@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/step/growth"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 	"github.com/mqbridge/mqb/message"

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/growth"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/step/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -77,7 +77,7 @@ func (noCompression) Close() error                                  { return nil
 // compression is used by one worker.
 type compression struct {
 	growth.Meter
-	converter  codec.Converter
+	converter  compress.Converter
 	decompress bool
 	drop, stop bool
 	spare      []byte // the second arena, see message.Batch.Rewrite
@@ -86,9 +86,9 @@ type compression struct {
 func newCompression(c *CompressionConfig, stop bool) *compression {
 	m := &compression{decompress: c.side == route.Input, drop: c.OnError == compressionDrop, stop: stop}
 	if m.decompress {
-		m.converter = codec.NewDecompressor(codec.Codec(c.Algorithm), int(c.MaxDecompressed))
+		m.converter = compress.NewDecompressor(compress.Codec(c.Algorithm), int(c.MaxDecompressed))
 	} else {
-		m.converter = codec.NewCompressor(codec.Codec(c.Algorithm))
+		m.converter = compress.NewCompressor(compress.Codec(c.Algorithm))
 	}
 
 	return m

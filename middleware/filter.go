@@ -7,8 +7,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/expr"
-	"github.com/mqbridge/mqb/internal/joined"
-	"github.com/mqbridge/mqb/internal/steppath"
+	"github.com/mqbridge/mqb/internal/step/joined"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

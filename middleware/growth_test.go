@@ -17,8 +17,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/growth"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/step/growth"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
@@ -65,7 +65,7 @@ func objectOf(fields int) string {
 }
 
 func zipped(size int) string {
-	out, _ := codec.NewCompressor(codec.Gzip).Convert(nil, make([]byte, size))
+	out, _ := compress.NewCompressor(compress.Gzip).Convert(nil, make([]byte, size))
 	return string(out)
 }
 

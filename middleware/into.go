@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )

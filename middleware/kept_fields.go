@@ -6,19 +6,19 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// FieldAfter implements removal.FieldKeeper.
+// FieldAfter implements deleteguard.FieldKeeper.
 func (*IDConfig) FieldAfter(name string) (after string, ok bool) { return name, true }
 
-// FieldAfter implements removal.FieldKeeper.
+// FieldAfter implements deleteguard.FieldKeeper.
 func (*DeduplicationConfig) FieldAfter(name string) (after string, ok bool) { return name, true }
 
-// FieldAfter implements removal.FieldKeeper.
+// FieldAfter implements deleteguard.FieldKeeper.
 func (c *LookupConfig) FieldAfter(name string) (after string, ok bool) {
 	_, ok = c.TraceKey(route.KeyPart{Namespace: "payload", Name: name})
 	return name, ok
 }
 
-// FieldAfter implements removal.FieldKeeper. A schema may convert any value, and a message that passes through
+// FieldAfter implements deleteguard.FieldKeeper. A schema may convert any value, and a message that passes through
 // keeps its old names.
 func (c *TransformConfig) FieldAfter(name string) (after string, ok bool) {
 	after, ok = name, len(c.Schema) == 0 && c.SchemaFile == ""

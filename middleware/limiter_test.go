@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 func TestLimiterAsksForSmallPortionsAndSaysThatItHoldsBack(t *testing.T) {

@@ -14,13 +14,13 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
-	"github.com/mqbridge/mqb/internal/growth"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/outage"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/reads"
-	"github.com/mqbridge/mqb/internal/throttle"
-	"github.com/mqbridge/mqb/internal/urltemplate"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/flow/outage"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/step/growth"
+	"github.com/mqbridge/mqb/internal/step/steppath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
@@ -211,7 +211,7 @@ type lookupStage struct {
 func newLookupStage(config any, site connectors.Site) (connectors.Stage, error) {
 	stage := &lookupStage{config: config.(*LookupConfig), stop: site.OnError == route.OnErrorStop, inRows: site.Spec.WritesCSV()}
 	stage.path = site.Spec.ChangePathAt(config, nil)
-	stage.bodiless = jsonfield.Bodiless(site.HasCallers() && len(reads.Of(config).Fields) == 0)
+	stage.bodiless = jsonfield.Bodiless(site.HasCallers() && len(steppath.ReadBy(config).Fields) == 0)
 
 	for _, entry := range stage.config.entries {
 		sink, err := site.NewSink(*entry.From)

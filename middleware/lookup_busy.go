@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 	"github.com/mqbridge/mqb/message"
 )
 

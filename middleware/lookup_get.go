@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/urltemplate"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -3,7 +3,7 @@ package middleware
 import (
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/urltemplate"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/internal/tracing"
 	"github.com/mqbridge/mqb/middleware/internal/otlp"
 	"github.com/mqbridge/mqb/route"

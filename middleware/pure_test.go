@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -63,7 +63,7 @@ func traceOfStep(t *testing.T, side, step string, changesWorkers bool) string {
 
 		if changesWorkers {
 			_ = worker.Close()
-			worker, err = stages[0].Open(spare.ForWorker(t.Context()), claim)
+			worker, err = stages[0].Open(sparecpu.ForWorker(t.Context()), claim)
 		}
 	}
 

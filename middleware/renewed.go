@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/growth"
-	"github.com/mqbridge/mqb/internal/joined"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/step/growth"
+	"github.com/mqbridge/mqb/internal/step/joined"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -67,7 +67,7 @@ func (s *renewingStep) Process(ctx context.Context, b *message.Batch) error {
 
 	// The capacity shows what was built for a refused record.
 	if wasLarge || isLarge(b) || err != nil && cap(b.Arena) > maxSpareBytes {
-		if fresh, err := s.stage.Open(spare.ForWorker(ctx), s.claim); err == nil {
+		if fresh, err := s.stage.Open(sparecpu.ForWorker(ctx), s.claim); err == nil {
 			_ = s.Close() // it has only memory
 			s.Middleware = fresh
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/schema"
 	"github.com/mqbridge/mqb/route"

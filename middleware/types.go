@@ -22,7 +22,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/middleware/internal/edit"
 	"github.com/mqbridge/mqb/middleware/state"
 )

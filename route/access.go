@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/expr"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Access has the limits of a node: the files, variables and addresses that its routes may use. A nil

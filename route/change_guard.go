@@ -4,24 +4,24 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/expr"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 )
 
 // RemovalsOf says which rows an output of the route may delete. Only the servers can tell its Capture.
-func (s *Spec) RemovalsOf(output OutputLeg) *removal.Output {
+func (s *Spec) RemovalsOf(output OutputLeg) *deleteguard.Output {
 	if changeTargetOf(output.Endpoint.Config) == nil && !ignoresDeletes(output.Endpoint) {
-		return &removal.Output{}
+		return &deleteguard.Output{}
 	}
 
 	legs := s.changeLegs()
 	at := slices.IndexFunc(legs, func(leg changeLeg) bool { return leg.Endpoint == output.Endpoint })
 	if at < 0 || legs[at].laterSteps != nil || slices.ContainsFunc(output.Through, isRequest) { // the output gets other records
-		return &removal.Output{}
+		return &deleteguard.Output{}
 	}
 
 	leg := legs[at]
 
-	return &removal.Output{
+	return &deleteguard.Output{
 		SelectsRows: leg.firstSelector() >= 0, GetsRemovals: leg.firstRemover() >= 0, Guard: leg.guard(legs), Keeps: leg.steps.keeps, KeyFields: leg.keyFields(),
 		MissesDeletes: leg.missesDeletes(legs),
 	}
@@ -39,7 +39,7 @@ func (l changeLeg) missesDeletes(legs []changeLeg) bool {
 	return false
 }
 
-// keyFields returns removal.Output.KeyFields.
+// keyFields returns deleteguard.Output.KeyFields.
 func (l changeLeg) keyFields() []string {
 	if l.target == nil {
 		return nil
@@ -54,10 +54,10 @@ func (l changeLeg) keyFields() []string {
 }
 
 // guard returns the tests that all rows of the leg pass, with the names that the fields have in the output.
-func (l changeLeg) guard(legs []changeLeg) (guard removal.Guard) {
+func (l changeLeg) guard(legs []changeLeg) (guard deleteguard.Guard) {
 	// A leg must also remove what another leg has written.
 	if l.target != nil && !l.target.TakesGuard || l.isShared(legs) {
-		return removal.Guard{IsLoose: true}
+		return deleteguard.Guard{IsLoose: true}
 	}
 
 	for at, step := range l.steps {
@@ -89,7 +89,7 @@ func isRequest(e *Endpoint) bool {
 	return ok
 }
 
-func (s changeStep) guard() removal.Guard {
+func (s changeStep) guard() deleteguard.Guard {
 	switch config := s.config.(type) {
 	case FilterStep:
 		guard, _ := expr.GuardsOf(config.Condition())
@@ -98,7 +98,7 @@ func (s changeStep) guard() removal.Guard {
 		return config.guardOf(config.branchTo(s.next))
 	}
 
-	return removal.Guard{IsLoose: true}
+	return deleteguard.Guard{IsLoose: true}
 }
 
 func (c *SwitchConfig) branchTo(output *Endpoint) int {
@@ -106,13 +106,13 @@ func (c *SwitchConfig) branchTo(output *Endpoint) int {
 }
 
 // guardOf returns the guard of the rows that take a branch: they match its case, and no earlier one.
-func (c *SwitchConfig) guardOf(branch int) (guard removal.Guard) {
+func (c *SwitchConfig) guardOf(branch int) (guard deleteguard.Guard) {
 	rule := slices.Index(c.branchOf, branch)
 	if len(c.When) == 0 || slices.Contains(c.branchOf[rule+1:], branch) {
-		return removal.Guard{IsLoose: true}
+		return deleteguard.Guard{IsLoose: true}
 	}
 
-	var own removal.Guard
+	var own deleteguard.Guard
 	if rule < len(c.When) {
 		own, _ = expr.GuardsOf(c.When[rule].filter)
 	}
@@ -127,21 +127,21 @@ func (c *SwitchConfig) guardOf(branch int) (guard removal.Guard) {
 	return guard
 }
 
-// keeps is removal.Output.Keeps. A step that doesn't declare its fields, such as a handler, takes the column from
+// keeps is deleteguard.Output.Keeps. A step that doesn't declare its fields, such as a handler, takes the column from
 // each field that it changes.
 func (steps changeSteps) keeps(field string, hasColumn bool) bool {
 	after, ok := slices.DeleteFunc(slices.Clone(steps), func(step changeStep) bool {
-		_, isKeeper := step.config.(removal.FieldKeeper)
+		_, isKeeper := step.config.(deleteguard.FieldKeeper)
 		return hasColumn && !isKeeper && step.Shape != ShapeSplit
 	}).fieldAfter(field)
 
 	return ok && after == field
 }
 
-// fieldAfter is removal.FieldKeeper for all steps together.
+// fieldAfter is deleteguard.FieldKeeper for all steps together.
 func (steps changeSteps) fieldAfter(name string) (after string, ok bool) {
 	for _, step := range steps {
-		if keeper, isKeeper := step.config.(removal.FieldKeeper); isKeeper {
+		if keeper, isKeeper := step.config.(deleteguard.FieldKeeper); isKeeper {
 			name, ok = keeper.FieldAfter(name)
 		} else {
 			ok = !step.Edits

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/codestep"
+	"github.com/mqbridge/mqb/internal/step/codestep"
 )
 
 // variableInCode matches what people expect to be replaced: ${NAME}, ${name:-default}, secrets and templates.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // ConfigError is an error in a configuration, with its location. Validate methods set

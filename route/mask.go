@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/expr"
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 )
 
 // Mask replaces secrets.

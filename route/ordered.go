@@ -3,7 +3,7 @@ package route
 import (
 	"reflect"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // Ordered is a field of a config that takes a mapping of anything and keeps the

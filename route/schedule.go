@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cron"
+	"github.com/mqbridge/mqb/route/internal/cron"
 )
 
 // The variables of a run, for the names of its files.

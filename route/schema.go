@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // SchemaDialect is the version of JSON schema that Schema uses.

@@ -19,8 +19,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/version"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -55,7 +55,7 @@ func decode[T any](kv *lease.KV) (value T, err error) {
 	}
 
 	stored, err := lease.Decode[versioned[T]](kv.Value)
-	if tooNew := version.Check("a record that was set aside", stored.V, format); tooNew != nil {
+	if tooNew := stateformat.Check("a record that was set aside", stored.V, format); tooNew != nil {
 		return value, tooNew
 	}
 

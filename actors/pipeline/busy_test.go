@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/displaced"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -137,7 +137,7 @@ func TestAWaitForABusyServiceCommitsTheDisplacedRowsOfItsPosition(t *testing.T) 
 	bubbleOf(t, func(t *testing.T, w *world) {
 		l, rows := w.claim(plain), displaced.Load("out", nil)
 		l.dlq(&dlqWriter{})
-		removal.SetDisplaced(&l.cfg.Claim.Removals, rows)
+		deleteguard.SetDisplaced(&l.cfg.Claim.Removals, rows)
 		l.cfg.Writer = &swappingWriter{quotaWriter{plainWriter: plainWriter{w}}, rows}
 		l.cfg.Middlewares = [][]connectors.Middleware{{refusing(func(n int64) bool { return n == 5 })}}
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -306,7 +306,7 @@ func (c *deferredCommitter) flush(ctx context.Context) error {
 
 // advance notes that everything before end is written, and nothing after it.
 func (c *deferredCommitter) advance(end message.Position) {
-	c.end, c.displaced = end, removal.Displaced(c.out.Claim.Removals).Encode()
+	c.end, c.displaced = end, deleteguard.Displaced(c.out.Claim.Removals).Encode()
 }
 
 // commit writes the dead letters and moves the position past everything written.

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/joined"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/step/joined"
 )
 
 // runJoined takes a batch that has entered chain[first] through the neighbors chain[first:end] at once. Unless isDone,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/steppath"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -4,20 +4,20 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/joined"
-	"github.com/mqbridge/mqb/internal/spare"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/step/joined"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/message"
 )
 
 // pureStep is a middleware that only computes, and does so in a turn of its route.
 type pureStep struct {
 	connectors.Middleware
-	share *spare.Share
+	share *sparecpu.Share
 }
 
 // CPUShare is the part of a node's CPUs that belongs to one route.
-type CPUShare = spare.Share
+type CPUShare = sparecpu.Share
 
 // InTurns marks a middleware that has declared itself pure. One whose methods contradict that stays as it is.
 func InTurns(middleware connectors.Middleware, share *CPUShare) connectors.Middleware {
@@ -51,7 +51,7 @@ func beginsPure(chain []connectors.Middleware) bool {
 }
 
 // pureShare returns the share of a chain's route, or nil unless all of its steps are pure.
-func pureShare(chain []connectors.Middleware) (share *spare.Share) {
+func pureShare(chain []connectors.Middleware) (share *sparecpu.Share) {
 	for _, middleware := range chain {
 		step, isPure := middleware.(*pureStep)
 		if !isPure {
@@ -65,7 +65,7 @@ func pureShare(chain []connectors.Middleware) (share *spare.Share) {
 }
 
 // heldTurn lets a batch pass several pure steps in one turn. Its zero value holds none.
-type heldTurn struct{ share *spare.Share }
+type heldTurn struct{ share *sparecpu.Share }
 
 // takeFor takes a turn if a step needs one and none is held. It returns the step to call.
 func (t *heldTurn) takeFor(ctx context.Context, middleware connectors.Middleware) connectors.Middleware {

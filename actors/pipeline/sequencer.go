@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/bottleneck"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
 )
 
 // sequencer gives batches to several workers, and passes them on in the order in which they were read.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/bottleneck"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/internal/typed/wire"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -336,7 +336,7 @@ func (c *txCommitter) commit(ctx context.Context, open *openTxn) error {
 		}
 
 		if err == nil {
-			next.Displaced = removal.Displaced(c.out.Claim.Removals).Encode() // as the output has stored it
+			next.Displaced = deleteguard.Displaced(c.out.Claim.Removals).Encode() // as the output has stored it
 			c.record.stored = next
 			c.record.dropPassedVerdicts(open.end)
 			c.out.Stats.countDurable(open.tally)

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/bottleneck"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
 	"github.com/mqbridge/mqb/message"
 )
 

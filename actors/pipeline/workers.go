@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 )
 
 const (
@@ -25,7 +25,7 @@ type workerPool struct {
 	width, busy int
 
 	// The others are for a pool that adds workers. share is nil if it doesn't.
-	share    *spare.Share
+	share    *sparecpu.Share
 	open     func(context.Context, connectors.Claim) ([]connectors.Middleware, error)
 	claim    *connectors.Claim
 	needed   int              // the chains from this one on have been idle since the last trim
@@ -39,7 +39,7 @@ type workerChain struct {
 
 // newWorkerPool returns nil if the run never has more than one worker.
 func newWorkerPool(cfg *Config) *workerPool {
-	var share *spare.Share
+	var share *sparecpu.Share
 	if len(cfg.Middlewares) == 1 && cfg.OpenWorker != nil && cfg.Aside == nil { // an Aside calls the coordinator between steps
 		share = pureShare(cfg.Middlewares[0])
 	}
@@ -102,7 +102,7 @@ func (p *workerPool) addWorker(ctx context.Context) bool {
 		return false
 	}
 
-	steps, err := p.open(spare.ForWorker(ctx), *p.claim)
+	steps, err := p.open(sparecpu.ForWorker(ctx), *p.claim)
 	if err != nil {
 		if p.open = nil; ctx.Err() == nil {
 			p.claim.Log.Warn("the steps get no more workers in this run", "error", err)

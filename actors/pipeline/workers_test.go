@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -31,7 +31,7 @@ func costs(d time.Duration) stepFunc {
 	}
 }
 
-func nodeWith(cpus int) *spare.Turns { return spare.NewTurns(func() int { return cpus }) }
+func nodeWith(cpus int) *sparecpu.Turns { return sparecpu.NewTurns(func() int { return cpus }) }
 
 // gauge is a number with its maximum.
 type gauge struct {
@@ -51,7 +51,7 @@ func (g *gauge) add(n int) (now int) {
 
 // pureRoute makes the pure steps of one route, and counts them.
 type pureRoute struct {
-	share      *spare.Share
+	share      *sparecpu.Share
 	process    stepFunc
 	open, busy gauge
 }

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 )
 
 // dirListing lists the files of one record.

@@ -18,10 +18,10 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

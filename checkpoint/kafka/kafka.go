@@ -27,10 +27,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/combine"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
-	"github.com/mqbridge/mqb/internal/durable"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/combine"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

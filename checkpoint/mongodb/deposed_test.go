@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/mongodb"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/oldanswers"
 )

@@ -16,10 +16,10 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

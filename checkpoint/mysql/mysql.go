@@ -12,9 +12,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
-	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

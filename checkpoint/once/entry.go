@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -102,7 +102,7 @@ func (s Store) load(ctx context.Context, key string) (Entry, int64, error) {
 
 func decodeEntry(value []byte) (Entry, error) {
 	entry, err := lease.Decode[Entry](value)
-	if tooNew := version.Check("its entry", entry.V, entryVersion); tooNew != nil {
+	if tooNew := stateformat.Check("its entry", entry.V, entryVersion); tooNew != nil {
 		return entry, tooNew
 	}
 

@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 // probe inserts a record and undoes that. It reports whether the key was free. A read can't see or lock a record that

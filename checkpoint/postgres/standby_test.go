@@ -12,9 +12,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/postgres"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/pool"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/test/harness"
 	"github.com/mqbridge/mqb/test/oldanswers"
 	"github.com/mqbridge/mqb/test/standbys"

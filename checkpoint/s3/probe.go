@@ -16,8 +16,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // UnsafeError says why a store is not safe for checkpoint records.

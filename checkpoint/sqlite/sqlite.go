@@ -25,9 +25,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/sqltable"
-	"github.com/mqbridge/mqb/internal/access"
 	dial "github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 // Table implements checkpoint.Store. It owns DB.

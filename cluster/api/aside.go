@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"github.com/mqbridge/mqb/cluster/dlq"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 func (s *Server) showBlocking(r *http.Request, req dlq.BlockingRequest) (any, error) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/lifeline"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // roleOf maps each call to the role that it needs. Calls that are not listed need Admin.

@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/bottleneck"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/routecheck"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 const (
@@ -33,7 +33,7 @@ func (s *Server) checkCopies(ctx context.Context) []Check {
 	for i, entry := range list {
 		checks.Go(func() error {
 			// A route that ends makes no promise about what its sides do later.
-			if _, spec, err := s.cfg.Catalog.Spec(ctx, entry.Name); err == nil && spec.Enabled && !spec.ExitOnEmpty && routecheck.Refusal(spec) == nil {
+			if _, spec, err := s.cfg.Catalog.Spec(ctx, entry.Name); err == nil && spec.Enabled && !spec.ExitOnEmpty && copycheck.Refusal(spec) == nil {
 				found[i] = s.checkCopy(ctx, entry.Name)
 			}
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // checkOwnState looks for state of mqb's own that is less durable than the data that it guards. It asks

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 const checkPanics = "panics"

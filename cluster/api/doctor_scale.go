@@ -10,7 +10,7 @@ import (
 
 	member "github.com/mqbridge/mqb/cluster"
 	"github.com/mqbridge/mqb/cluster/plan"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 )
 

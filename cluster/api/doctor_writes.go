@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // The doctor warns if a route's writes are both this many and this small. With the defaults, one partition makes at

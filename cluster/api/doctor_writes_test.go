@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/partcount"
+	"github.com/mqbridge/mqb/internal/flow/partcount"
 )
 
 // writePhase is a time in which each partition of route r writes at a fixed interval.

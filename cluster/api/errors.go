@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -106,7 +106,7 @@ func AsError(err error) *Error {
 		plain := *refusal
 		plain.Hint = ""
 		return &Error{Message: plain.Error(), Code: CodeRefused, Hint: refusal.Hint}
-	case errors.As(err, new(*version.TooNewError)):
+	case errors.As(err, new(*stateformat.TooNewError)):
 		return &Error{Message: err.Error(), Code: CodeRefused}
 	case errors.Is(err, catalog.ErrNotFound):
 		return &Error{Message: err.Error(), Code: CodeNotFound, Hint: "mqbctl routes, leases and nodes list the valid names"}

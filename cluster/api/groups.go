@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/internal/slowcall"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Groups is the answer of GET /v1/routes/{route}/groups.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 const limiterNote = "Its limiter holds the route back. To go faster, raise messages_per_second."

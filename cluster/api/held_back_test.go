@@ -3,7 +3,7 @@ package api
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	member "github.com/mqbridge/mqb/cluster"
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/lifeline"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/lease"
 )
 

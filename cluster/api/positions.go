@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 // Positions shows and moves the positions of routes. It answers the calls of a node, and also works on a data

@@ -7,7 +7,7 @@ import (
 	"unicode"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 

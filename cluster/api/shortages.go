@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // shortageChecks names the routes that wait long for memory or connections that another route holds. A wait for

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/lease"
 )
 

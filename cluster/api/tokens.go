@@ -3,7 +3,7 @@ package api
 import (
 	"log/slog"
 
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // Token is a secret with the role that it grants. For its fields and methods, see [auth.Token].

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // causeWords has the sentences for a kind of cause. fillWords has their placeholders, and ROUTE is the name of the route.

@@ -11,9 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/routecheck"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -153,7 +152,7 @@ func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest)
 	}
 	defer release()
 
-	check := routecheck.Check{IsBackupOnly: req.BackupOnly, Options: copycheck.Options{
+	check := copycheck.RouteCheck{IsBackupOnly: req.BackupOnly, Options: copycheck.Options{
 		IsQuick: req.Quick, SkipsLag: req.SkipLag, HasMoved: req.Moved, Patience: req.Patience, Memory: verifyMemory,
 	}}
 	registry, env := s.cfg.Catalog.Connectors()
@@ -162,7 +161,7 @@ func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest)
 	check.NewSink = func() (io.Closer, error) { return registry.Sink(spec, spec.Outputs()[0], env) }
 
 	report, err := check.Run(ctx, spec)
-	if errors.Is(err, routecheck.ErrRefused) {
+	if errors.Is(err, copycheck.ErrRefused) {
 		err = &Error{Message: err.Error(), Code: CodeRefused}
 	}
 

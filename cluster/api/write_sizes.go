@@ -7,8 +7,8 @@ import (
 
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/partcount"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/partcount"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

@@ -11,9 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
-	"github.com/mqbridge/mqb/internal/recordmove"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/restored"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -112,7 +111,7 @@ type claim struct {
 	exists       bool
 	mark         *lease.Claimed
 	markRevision int64
-	isBehind     bool // see restored.IsBehind
+	isBehind     bool // see resume.LegWentBack
 	// ofRoute is the position of the route in this partition, if its input has positions.
 	ofRoute *message.Position
 }
@@ -129,7 +128,7 @@ func markLegsBehind(claims []claim) {
 		record := ofRoute[cl.Partition]
 		claims[i].ofRoute = &record.Position
 		claims[i].isBehind = slices.ContainsFunc(record.Legs, func(leg checkpoint.Leg) bool {
-			return leg.Record == cl.Leg && restored.IsBehind(record, leg, cl.Record)
+			return leg.Record == cl.Leg && resume.LegWentBack(record, leg, cl.Record)
 		})
 	}
 }
@@ -144,7 +143,7 @@ func (c *Catalog) listAllClaims(ctx context.Context, stores []checkpoint.Store, 
 		}
 
 		all = append(all, slices.DeleteFunc(claims, func(cl claim) bool {
-			if holder := recordmove.Holder(cl.mark, stores); holder != nil {
+			if holder := resume.Holder(cl.mark, stores); holder != nil {
 				return holder.Identity() != store.Identity()
 			}
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"

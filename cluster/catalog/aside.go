@@ -11,8 +11,8 @@ import (
 	"github.com/mqbridge/mqb/actors/aside"
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/cluster/internal/statuses"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/route"
 )
 

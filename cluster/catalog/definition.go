@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codestep"
+	"github.com/mqbridge/mqb/internal/step/codestep"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )

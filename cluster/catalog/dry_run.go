@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
 type dryRunKey struct{}

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -58,7 +58,7 @@ func (f *fixture) orders(t *testing.T) map[string]func() error {
 func (f *fixture) wantRefused(t *testing.T, name, message string) {
 	t.Helper()
 	before, _, _ := f.c.List(t.Context(), f.keys.Prefix())
-	if err := f.orders(t)[name](); !errors.As(err, new(*version.TooNewError)) || !strings.Contains(err.Error(), message) {
+	if err := f.orders(t)[name](); !errors.As(err, new(*stateformat.TooNewError)) || !strings.Contains(err.Error(), message) {
 		t.Errorf("%s: got %v, want %q", name, err, message)
 	}
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/mirrorloop"
+	"github.com/mqbridge/mqb/internal/kafka/mirrorloop"
 	"github.com/mqbridge/mqb/route"
 )
 

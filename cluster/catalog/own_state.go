@@ -6,7 +6,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	"github.com/mqbridge/mqb/internal/sqlconns"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -64,7 +63,7 @@ func (c *Catalog) decodeWithSecrets(entry Entry) (*route.Spec, error) {
 
 // InspectState asks the server of a group once. It may return a part of the report together with an error.
 func (c *Catalog) InspectState(ctx context.Context, group *StateGroup) (connectors.StateReport, error) {
-	ctx = pool.NewContext(ctx, pool.Options{Servers: sqlconns.Of(c.cfg.Env.Scope)})
+	ctx = pool.NewContext(ctx, pool.Options{Servers: pool.OfNode(c.cfg.Env.Scope)})
 	report, err := group.server.Inspect(ctx, group.server.States)
 	if err != nil {
 		return report, errors.New(describeFailure(group.spec, err))

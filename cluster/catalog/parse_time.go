@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/timetext"
+	"github.com/mqbridge/mqb/internal/text/timetext"
 )
 
 // TimeForms has an example of each form that ParseTime reads.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/staleread"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/staleread"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -128,7 +128,7 @@ func (c *Catalog) withStore(ctx context.Context, spec *route.Spec, use func(chec
 func (c *Catalog) listRecords(ctx context.Context, store checkpoint.Store, uid string) ([]Checkpoint, error) {
 	records, err := c.readRecords(ctx, store, uid)
 	for _, cp := range records {
-		if errors.As(cp.Err, new(*version.TooNewError)) {
+		if errors.As(cp.Err, new(*stateformat.TooNewError)) {
 			return nil, fmt.Errorf("partition %s in %s: %w", cp.Partition, store.Identity(), cp.Err)
 		}
 	}
@@ -167,7 +167,7 @@ func (c *Catalog) RemoveCheckpoints(ctx context.Context, name string) error {
 	prefix := checkpoint.Key{Cluster: c.cfg.Cluster, RouteUID: entry.Route.UID}.Prefix()
 	return c.withAllStores(ctx, def.Spec, func(stores []checkpoint.Store) (err error) {
 		for _, store := range stores {
-			if _, err := c.listRecords(ctx, store, entry.Route.UID); errors.As(err, new(*version.TooNewError)) {
+			if _, err := c.listRecords(ctx, store, entry.Route.UID); errors.As(err, new(*stateformat.TooNewError)) {
 				return err
 			}
 		}

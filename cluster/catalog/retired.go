@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/internal/recordmove"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/flow/idle"
+	"github.com/mqbridge/mqb/internal/resume"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
@@ -142,7 +142,7 @@ func (c *Catalog) moveOutOf(ctx context.Context, entry Entry, single *route.Spec
 
 		return err
 	})
-	if errors.As(err, new(recordmove.UnclaimedError)) && !errors.Is(err, checkpoint.ErrFenced) {
+	if errors.As(err, new(resume.UnclaimedError)) && !errors.Is(err, checkpoint.ErrFenced) {
 		return "refuses a write" + mayStay(), ctx.Err() // a broken output must not prevent its own removal
 	} else if err != nil {
 		return "", fmt.Errorf("route %s: move the positions of retired partitions: %w (apply again to continue)", entry.Name, err)
@@ -162,7 +162,7 @@ func (c *Catalog) moveMarked(ctx context.Context, entry Entry, clusterUID string
 		return err
 	}
 
-	mark, err := recordmove.Move(ctx, from, to, *cl.mark, checkpoint.ClaimRequest{
+	mark, err := resume.MoveRecord(ctx, from, to, *cl.mark, checkpoint.ClaimRequest{
 		Key: cl.Key, ClusterUID: clusterUID, RouteUID: entry.Route.UID, Series: entry.Route.Series, Generation: entry.Route.Generation,
 		Epoch: epoch, Run: "move-" + c.cfg.NewID(),
 	})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/seekfrom"
-	"github.com/mqbridge/mqb/internal/staleread"
-	"github.com/mqbridge/mqb/internal/steppath"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/resume"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -128,7 +128,7 @@ func withRecords(ctx context.Context, entry Entry, all []Checkpoint) context.Con
 		}
 	}
 
-	return seekfrom.With(ctx, records)
+	return resume.WithRecords(ctx, records)
 }
 
 // findLostRecord returns an empty record for a partition that has claimed one in store. Otherwise it returns notFound.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // Kind is the type of an event. The values are part of the API. Partition events use

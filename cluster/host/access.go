@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // usesTLS reports whether the node uses TLS.

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 const (

@@ -28,9 +28,9 @@ import (
 	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/auth"
-	"github.com/mqbridge/mqb/internal/cpu"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/security/auth"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -55,7 +55,7 @@ type Node struct {
 	catalog     *catalog.Catalog
 	member      *cluster.Node
 	runner      partitionRunner
-	cpu         cpu.Meter
+	cpu         resources.Meter
 	access      *nodeAccess  // nil if the node is alone
 	contacts    *contacts    // nil if the node is alone
 	listener    net.Listener // nil if the node is alone

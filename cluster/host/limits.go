@@ -5,8 +5,8 @@ import (
 	"os/user"
 	"path/filepath"
 
-	routes "github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	routes "github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Limits restrict what the routes on a node can access.

@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/internal/hook/actorhook"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 func fetch(t *testing.T, node *host.Node, config host.Config, path string) string {

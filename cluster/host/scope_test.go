@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/file"
 	httpendpoint "github.com/mqbridge/mqb/connectors/http"
 	"github.com/mqbridge/mqb/connectors/memory"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/middleware"
 )
 

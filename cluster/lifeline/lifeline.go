@@ -20,7 +20,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

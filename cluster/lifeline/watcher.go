@@ -14,7 +14,7 @@ import (
 
 	"github.com/cenkalti/backoff/v6"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 

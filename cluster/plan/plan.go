@@ -23,7 +23,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // DefaultMaxMoves is the default of Input.MaxMoves. A hand-off costs a drain, a commit

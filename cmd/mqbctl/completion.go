@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // completionTimeout is how long a user waits after pressing the tab key.

@@ -21,13 +21,13 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
-	"github.com/mqbridge/mqb/cmd/mqbctl/internal/console"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/consolecmd"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/copycmd"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/demo"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/dlqcmd"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/help"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/inspect"
-	"github.com/mqbridge/mqb/cmd/mqbctl/internal/once"
+	"github.com/mqbridge/mqb/cmd/mqbctl/internal/oncecmd"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/operate"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/positions"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/routes"
@@ -141,7 +141,7 @@ Exit codes:
 		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
 		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.TriggerCommand(c),
 		operate.BackupCommand(c), operate.GroupsCommand(c),
-		positions.Command(c), dlqcmd.Command(c), once.Command(c), console.Command(c),
+		positions.Command(c), dlqcmd.Command(c), oncecmd.Command(c), consolecmd.Command(c),
 		versionCommand(c), demo.Command(c), demo.HiddenCommand(),
 	)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))

@@ -16,10 +16,10 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 // isDenied reports whether the identity is known but lacks a permission.

@@ -3,7 +3,7 @@ package batches
 import (
 	"sync/atomic"
 
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 // window lowers the number of requests in flight while a service is busy. It is safe for concurrent use.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
-	"github.com/mqbridge/mqb/internal/breaker"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/breaker"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 	"github.com/mqbridge/mqb/message"
 )
 

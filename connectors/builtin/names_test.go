@@ -25,27 +25,27 @@ func isCore(dir string) bool {
 
 // otherMeanings are the places where a name has another meaning than the type, by the start of their path.
 var otherMeanings = map[string][]string{
-	"":                                     {"null"},                            // of JSON and YAML
-	"route/":                               {"fanout", "request", "switch"},     // the syntax of routes
-	"route/shorthands.go":                  {"dlq", "file", "filter", "static"}, // what short forms expand to
-	"route/compose.go":                     {"dlq", "encryption"},               // the leg of dead letters, and a key of endpoints
-	"route/outbox.go":                      {"outbox", "shared_outbox"},         // a key of routes, and a value of delivery_mode
-	"cluster/host/host.go":                 {"metrics"},                         // a server
-	"cluster/internal/slowcall":            {"keep"},                            // a value of --position
-	"route/infer":                          {"dlq", "memory"},                   // that leg, and a store that doesn't exist
-	"route/store.go":                       {"kafka", "memory"},                 // stores that don't exist
-	"route/spec.go":                        {"dlq", "drop"},                     // values of on_error
-	"middleware/random_panic.go":           {"timeout"},                         // a mode
-	"route/access.go":                      {"file"},                            // a tag of fields
-	"route/application.go":                 {"id", "response"},                  // keys of mq-bridge
-	"internal/expr/token.go":               {"id"},                              // ${message:id}
-	"connectors/connectors.go":             {"dlq"},                             // the leg of dead letters
-	"middleware/deduplication":             {"id"},                              // a kind of key
-	"route/secret_reference.go":            {"file"},                            // a kind of secret
-	"cmd/mqbctl/internal/dlqcmd/":          {"dlq", "filter", "id"},             // a command and its flags
-	"cmd/mqbctl/internal/dlqcmd/target.go": {"file"},                            // the scheme of a checkpoint store in the data directory
-	"cluster/api/client/client.go":         {"http"},                            // the scheme of the API
-	"cmd/mqbctl/internal/console/relay.go": {"http"},                            // and of the console
+	"":                                        {"null"},                            // of JSON and YAML
+	"route/":                                  {"fanout", "request", "switch"},     // the syntax of routes
+	"route/shorthands.go":                     {"dlq", "file", "filter", "static"}, // what short forms expand to
+	"route/compose.go":                        {"dlq", "encryption"},               // the leg of dead letters, and a key of endpoints
+	"route/outbox.go":                         {"outbox", "shared_outbox"},         // a key of routes, and a value of delivery_mode
+	"cluster/host/host.go":                    {"metrics"},                         // a server
+	"cluster/internal/slowcall":               {"keep"},                            // a value of --position
+	"route/infer":                             {"dlq", "memory"},                   // that leg, and a store that doesn't exist
+	"route/store.go":                          {"kafka", "memory"},                 // stores that don't exist
+	"route/spec.go":                           {"dlq", "drop"},                     // values of on_error
+	"middleware/random_panic.go":              {"timeout"},                         // a mode
+	"route/access.go":                         {"file"},                            // a tag of fields
+	"route/application.go":                    {"id", "response"},                  // keys of mq-bridge
+	"internal/expr/token.go":                  {"id"},                              // ${message:id}
+	"connectors/connectors.go":                {"dlq"},                             // the leg of dead letters
+	"middleware/deduplication":                {"id"},                              // a kind of key
+	"route/secret_reference.go":               {"file"},                            // a kind of secret
+	"cmd/mqbctl/internal/dlqcmd/":             {"dlq", "filter", "id"},             // a command and its flags
+	"cmd/mqbctl/internal/dlqcmd/target.go":    {"file"},                            // the scheme of a checkpoint store in the data directory
+	"cluster/api/client/client.go":            {"http"},                            // the scheme of the API
+	"cmd/mqbctl/internal/consolecmd/relay.go": {"http"},                            // and of the console
 
 	"internal/expr/definitions.go":      {"filter", "replace", "set", "split"}, // functions of expressions
 	"internal/expr/":                    {"flatten"},                           // and one that the parser knows too

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/reads"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -59,7 +59,7 @@ func TestAListOfStatementsIsStoredMaskedAndRead(t *testing.T) {
 		t.Errorf("masked as\n%s", masked)
 	}
 
-	if names := reads.Of(spec.Output.Config); !slices.Equal(names.Fields, []string{"a", "b"}) || !slices.Equal(names.Metadata, []string{"m"}) {
+	if names := steppath.ReadBy(spec.Output.Config); !slices.Equal(names.Fields, []string{"a", "b"}) || !slices.Equal(names.Metadata, []string{"m"}) {
 		t.Errorf("it reads %v", names)
 	}
 

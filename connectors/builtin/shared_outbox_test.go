@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -191,7 +191,7 @@ func (r *Reader) readOldKey(batch *message.Batch, i int) error {
 	}
 
 	if r.edit.OldKey != nil && r.readsBroker && !r.warnedMove.Swap(true) {
-		r.log.Warn(removal.MovedKeyWarning, logging.Surprise, logging.Event)
+		r.log.Warn(deleteguard.MovedKeyWarning, logging.Surprise, logging.Event)
 	}
 
 	r.edit.MaySwap = r.edit.OldKey != nil

@@ -11,8 +11,8 @@ import (
 	"sort"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -22,7 +22,7 @@ func (r *Reader) Within(claim connectors.Claim) *Reader {
 
 	// A taken key is normal among rows that stay after the source has lost them, and a new copy would destroy those.
 	if r.settings.IgnoresDeletes() || r.settings.OnTruncate == "ignore" || r.limits != nil && r.limits.MissesDeletes {
-		for _, table := range removal.Displaced(claim.Removals).Of(claim.Leg).ForgetOverflows() {
+		for _, table := range deleteguard.Displaced(claim.Removals).Of(claim.Leg).ForgetOverflows() {
 			r.log.Warn("the route restarted while one transaction moved thousands of rows to taken keys, so a row that swapped its key may be lost "+
 				"(if rows swapped keys, compare the table with its source)", "table", table)
 		}
@@ -66,12 +66,12 @@ func (r *Reader) protectSource(batch *message.Batch, i int) {
 
 // BindGuard offers each test of the output's guard to bind, which reports whether the output can apply it.
 // BindGuard reports whether it could apply all.
-func (r *Reader) BindGuard(bind func(removal.Test) bool) (isWhole bool) {
+func (r *Reader) BindGuard(bind func(deleteguard.Test) bool) (isWhole bool) {
 	if r.limits == nil {
 		return true
 	}
 
-	r.unbound = removal.Guard{Tests: slices.DeleteFunc(slices.Clone(r.limits.Guard.Tests), bind)}.Fields()
+	r.unbound = deleteguard.Guard{Tests: slices.DeleteFunc(slices.Clone(r.limits.Guard.Tests), bind)}.Fields()
 	if r.unbound != "" && r.limits.GetsRemovals && r.mode == "" && !r.warnedGuard.Swap(true) {
 		r.log.Warn(fmt.Sprintf("the output can't compare %s as the filter does, so this route deletes rows even if other writers have stored them "+
 			"(%s, or set filter_mode)", r.unbound, guardHint), logging.Surprise, logging.Event)
@@ -84,7 +84,7 @@ const guardHint = "store it unchanged as text, an integer or a boolean"
 
 // NeedsWholeGuard reports whether message i must be skipped by an output for which BindGuard has returned false.
 func (r *Reader) NeedsWholeGuard(batch *message.Batch, i int) bool {
-	_, isShared := batch.Meta(i, removal.ExactKey)
+	_, isShared := batch.Meta(i, deleteguard.ExactKey)
 	if isShared && !r.warnedGuard.Swap(true) {
 		r.log.Warn(fmt.Sprintf("the output may differ from a fresh copy: another route writes there, and it can't compare %s as the filter does, so rows that stop matching stay (%s)",
 			r.unbound, guardHint), logging.Surprise, logging.Event)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sort"
 
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -90,7 +90,7 @@ func (s *Selector) Select(batch *message.Batch, i int, matches bool, failure err
 // finishRemoval is called once for each removal that the step passes on.
 func (s *Selector) finishRemoval() {
 	if s.rivals.isShared {
-		s.old.PutMeta(0, removal.ExactKey, nil)
+		s.old.PutMeta(0, deleteguard.ExactKey, nil)
 	}
 
 	if s.derived != nil && !s.isRemoval {

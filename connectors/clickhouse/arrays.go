@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // maxClauseBytes keeps the URL of an insert short enough for proxies.

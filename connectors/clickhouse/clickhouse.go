@@ -47,7 +47,7 @@ type Config struct {
 
 	// waitsForever: requests have no timeout, as in the first release.
 	waitsForever bool
-	// hasFirstRounding is convert.Converter.HasFirstRounding.
+	// hasFirstRounding is colconv.Converter.HasFirstRounding.
 	hasFirstRounding bool
 }
 

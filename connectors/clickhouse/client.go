@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -91,7 +91,7 @@ func (c *client) Check(ctx context.Context) error {
 
 // compressor is reused, since it has large tables.
 type compressor struct {
-	gzip codec.Converter
+	gzip compress.Converter
 	out  []byte
 }
 
@@ -102,7 +102,7 @@ func (c *client) compress(to *compressor, rows []byte) []byte {
 	}
 
 	if to.gzip == nil {
-		to.gzip = codec.NewGzipCompressor(1)
+		to.gzip = compress.NewGzipCompressor(1)
 	}
 
 	to.out, _ = to.gzip.Convert(to.out[:0], rows) // compressing into memory cannot fail

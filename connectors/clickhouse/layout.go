@@ -3,7 +3,7 @@ package clickhouse
 import (
 	"bytes"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // splitPayload sets e.layout to the top-level fields of a payload, with their values. It returns false

@@ -1,7 +1,7 @@
 package clickhouse
 
 import (
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -11,12 +11,12 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
 	"github.com/mqbridge/mqb/internal/db/clickhouse/clickhousejson"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -41,7 +41,7 @@ type targetColumn struct {
 	message.Column
 	key        []byte // "name":
 	hasDefault bool
-	field      convert.Field
+	field      colconv.Field
 }
 
 // readTarget returns the present columns of the table. Each insert asks, since the server would skip a
@@ -116,7 +116,7 @@ func (s *sink) newTarget(ctx context.Context, description []byte) (*target, erro
 	for _, sent := range columns {
 		if sent.Default != "MATERIALIZED" && sent.Default != "ALIAS" {
 			key := append(jsontext.AppendString(nil, []byte(sent.Name)), ':')
-			table.columns = append(table.columns, targetColumn{clickhouse.DescribeColumn(sent.Name, sent.Type), key, sent.Default != "", convert.Field{Name: sent.Name}})
+			table.columns = append(table.columns, targetColumn{clickhouse.DescribeColumn(sent.Name, sent.Type), key, sent.Default != "", colconv.Field{Name: sent.Name}})
 			table.names = append(table.names, sent.Name)
 		}
 	}
@@ -201,7 +201,7 @@ func (e *rowEncoder) useTarget(table *target) {
 func (e *rowEncoder) forgetRoutes() {
 	e.layout, e.templates = e.layout[:0], e.templates[:0]
 	clear(e.routes)
-	e.rest = convert.RestFor(e.table, e.takesAsText)
+	e.rest = colconv.RestFor(e.table, e.takesAsText)
 }
 
 func (e *rowEncoder) takesAsText(name string) bool {
@@ -281,7 +281,7 @@ func (e *rowEncoder) appendField(dst []byte, row *message.Row, value *field, to 
 
 	read, err := e.Read(value.raw, from)
 	if value.source >= 0 && row.IsJSONNull(value.source) {
-		read = convert.JSONNull(from)
+		read = colconv.JSONNull(from)
 	}
 
 	// A DEFAULT says what null means. A delete has nulls in place of the values that it doesn't report.

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -121,7 +121,7 @@ func TestAListInAStringColumnLeavesPointsAlone(t *testing.T) {
 
 	for field, want := range map[string]int{"tags": 0, "price": 1} {
 		batch := batchOf(`{"weight":"1.250"}`)
-		batch.DescribeAll(&message.Table{Rest: convert.WithAmbiguousPoint(message.Column{Spelling: message.SpellingCell}, []string{field})})
+		batch.DescribeAll(&message.Table{Rest: colconv.WithAmbiguousPoint(message.Column{Spelling: message.SpellingCell}, []string{field})})
 		if refused := refusals(t, writer, batch); len(refused) != want {
 			t.Errorf("with commas in %s, it refused %v", field, refused)
 		}

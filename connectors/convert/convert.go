@@ -8,39 +8,39 @@
 package convert
 
 import (
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
 type (
 	// Settings are the keys that outputs with typed columns share.
-	Settings = convert.Settings
+	Settings = colconv.Settings
 	// Converter converts values for one output. It is not safe for concurrent use.
-	Converter = convert.Converter
+	Converter = colconv.Converter
 	// Value is a value in the one text of its type.
-	Value = convert.Value
+	Value = colconv.Value
 	// Moment is a date with a time of day.
-	Moment = convert.Moment
+	Moment = colconv.Moment
 	// Field is the place of a value in an output.
-	Field = convert.Field
+	Field = colconv.Field
 	// RoundedFields collects the fields of one record that were rounded without on_inexact.
-	RoundedFields = convert.RoundedFields
+	RoundedFields = colconv.RoundedFields
 )
 
 // JSONNull returns the value of a field for which message.Row.IsJSONNull is true.
-func JSONNull(from *message.Column) Value { return convert.JSONNull(from) }
+func JSONNull(from *message.Column) Value { return colconv.JSONNull(from) }
 
 // Untyped returns the value of a text that isn't part of a JSON payload, such as metadata.
-func Untyped(text []byte) Value { return convert.Untyped(text) }
+func Untyped(text []byte) Value { return colconv.Untyped(text) }
 
 // Unfit returns the error for a value that a column can't hold, even if it is rounded.
-func Unfit(v Value, to *message.Column) error { return convert.Unfit(v, to) }
+func Unfit(v Value, to *message.Column) error { return colconv.Unfit(v, to) }
 
 // Inexact returns the error for a value that a column would change.
-func Inexact(v Value, to *message.Column) error { return convert.Inexact(v, to) }
+func Inexact(v Value, to *message.Column) error { return colconv.Inexact(v, to) }
 
 // AppendPackedBits appends the text of Bits as bytes, with zeros at the left of the first one.
-func AppendPackedBits(dst, bits []byte) []byte { return convert.AppendPackedBits(dst, bits) }
+func AppendPackedBits(dst, bits []byte) []byte { return colconv.AppendPackedBits(dst, bits) }
 
 // ParseUUID returns the bytes of a UUID that is written with its four hyphens.
-func ParseUUID(text []byte) (id [16]byte, ok bool) { return convert.ParseUUID(text) }
+func ParseUUID(text []byte) (id [16]byte, ok bool) { return colconv.ParseUUID(text) }

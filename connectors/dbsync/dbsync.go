@@ -12,11 +12,11 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tested"
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/replica/systems"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -245,7 +245,7 @@ func syncConfig(spec *route.Spec, log *slog.Logger) (config systems.Config, err 
 	}
 
 	config = systems.Config{
-		SourceURL: input.URL, TargetURL: output.URL, Values: convert.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
+		SourceURL: input.URL, TargetURL: output.URL, Values: colconv.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
 		SetsIdentity: input.SetReplicaIdentity, VerifyEvery: output.VerifyEvery,
 		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, MaxRate: int64(input.MaxRate), Scope: replica.Scope{
 			Selection: db.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},

@@ -3,7 +3,7 @@ package delivery
 import (
 	"fmt"
 
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -15,12 +15,12 @@ func TestCSVAppendsUnderTheColumnsOfTheFile(t *testing.T) {
 	t.Parallel()
 	for _, compression := range []string{"none", "gzip"} {
 		dir := t.TempDir()
-		cfg := Config{Path: filepath.Join(dir, "out.csv"+codec.Codec(compression).Extension()), Format: "csv", CSV: CSVConfig{Header: true}}
+		cfg := Config{Path: filepath.Join(dir, "out.csv"+compress.Codec(compression).Extension()), Format: "csv", CSV: CSVConfig{Header: true}}
 		found := "\xef\xbb\xbfzeta,alpha,\"mid, dle\"\r\n1,2,3\r\n"
 		if compression == "none" {
 			write(t, cfg.Path, found)
 		} else {
-			write(t, cfg.Path, string(pack(t, codec.Codec(compression), found)))
+			write(t, cfg.Path, string(pack(t, compress.Codec(compression), found)))
 		}
 
 		w := openAppender(t, cfg, ordersClaim(1))
@@ -102,12 +102,12 @@ func TestCSVWithAHeaderThatCannotBeReadIsRefused(t *testing.T) {
 // An open field at the end of a file would take in the records that we append.
 func TestCSVIsNotAppendedInsideAQuotedField(t *testing.T) {
 	t.Parallel()
-	for _, c := range append([]codec.Codec{codec.None}, codecs...) {
+	for _, c := range append([]compress.Codec{compress.None}, codecs...) {
 		for found, ok := range map[string]bool{"a,b\n1,\"x\n": false, "a,b\n1,\"x\"\"\n": false, "a,b\n1,\"x\"\n": true, "a,b\n1,\"x\"\"\n\"": true,
 			"a,b\n1,5\" pipe\n": true, "a,b\n5\" pipe,\"x\n": false} {
 			cfg := Config{Path: filepath.Join(t.TempDir(), "out.csv"+c.Extension()), Format: "csv", CSV: CSVConfig{Header: true}}
 			content := found
-			if c != codec.None {
+			if c != compress.None {
 				content = string(pack(t, c, found))
 			}
 

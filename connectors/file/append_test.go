@@ -16,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/sinktest"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -33,7 +33,7 @@ func checkAppendConformance(t *testing.T, forms []fileForm) {
 				cfg := Config{
 					Path: filepath.Join(t.TempDir(), "not", "there", "out"), Format: x.format, Compression: x.compression, CSV: CSVConfig{Header: true},
 				}
-				if c := codec.Codec(x.compression); c != "" {
+				if c := compress.Codec(x.compression); c != "" {
 					cfg.Path += c.Extension()
 				}
 
@@ -344,11 +344,11 @@ func TestAnExistingFileIsContinued(t *testing.T) {
 func checkExistingFileIsContinued(t *testing.T, compressions ...string) {
 	for _, compression := range compressions {
 		for before, want := range map[string]string{"": "a\nb\n", "x\n": "x\na\nb\n", "x\ny": "x\ny\na\nb\n"} {
-			cfg := Config{Path: filepath.Join(t.TempDir(), "out"+codec.Codec(compression).Extension()), Format: "raw"}
+			cfg := Config{Path: filepath.Join(t.TempDir(), "out"+compress.Codec(compression).Extension()), Format: "raw"}
 			if compression == "none" {
 				write(t, cfg.Path, before)
 			} else {
-				write(t, cfg.Path, string(pack(t, codec.Codec(compression), before)))
+				write(t, cfg.Path, string(pack(t, compress.Codec(compression), before)))
 			}
 
 			untouched := contentOf(t, cfg.Path)

@@ -8,16 +8,16 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 )
 
-var codecs = []codec.Codec{codec.Gzip, codec.Zstd, codec.LZ4}
+var codecs = []compress.Codec{compress.Gzip, compress.Zstd, compress.LZ4}
 
 // pack compresses each text as a member of its own.
-func pack(t testing.TB, c codec.Codec, members ...string) []byte {
+func pack(t testing.TB, c compress.Codec, members ...string) []byte {
 	t.Helper()
-	p, err := codec.NewPacker(c)
+	p, err := compress.NewPacker(c)
 	must(t, err)
 	defer p.Close()
 
@@ -49,7 +49,7 @@ func TestAFrameThatAsksForTooMuchMemoryIsRefused(t *testing.T) {
 // Hazard: small files whose frames ask for large windows take much more than --memory.
 func TestWindowsOfOpenFilesStayWithinTheMemory(t *testing.T) {
 	t.Parallel()
-	for memory, want := range map[int64]uint64{1 << 20: 8 << 20, 128 << 20: 8 << 20, 1 << 30: 64 << 20, 1 << 40: codec.MaxWindow} {
+	for memory, want := range map[int64]uint64{1 << 20: 8 << 20, 128 << 20: 8 << 20, 1 << 30: 64 << 20, 1 << 40: compress.MaxWindow} {
 		if got := content.WindowLimit(message.NewBudget(memory)); got != want {
 			t.Errorf("--memory %d MiB: a window of %d MiB, want %d", memory>>20, got>>20, want>>20)
 		}

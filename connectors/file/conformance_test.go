@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/sinktest"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -31,7 +31,7 @@ type suiteFormat struct {
 	line    func(i int) string
 	payload func(i int) string
 	bad     string
-	codec   codec.Codec // "" is none
+	codec   compress.Codec // "" is none
 }
 
 func object(i int) string { return fmt.Sprintf(`{"n":"%d","text":"row, %d"}`, i, i) }
@@ -73,7 +73,7 @@ var formats = map[string]suiteFormat{
 // compressed are formats in each compression. Each Append adds a member.
 func compressed() map[string]suiteFormat {
 	all := maps.Clone(formats)
-	for c, names := range map[codec.Codec][]string{codec.Gzip: {"csv"}, codec.Zstd: {"json", "csv with quoted line ends"}, codec.LZ4: {"normal"}} {
+	for c, names := range map[compress.Codec][]string{compress.Gzip: {"csv"}, compress.Zstd: {"json", "csv with quoted line ends"}, compress.LZ4: {"normal"}} {
 		for _, name := range names {
 			f := formats[name]
 			f.codec = c

@@ -10,13 +10,13 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 )
 
 // encryptedLines returns an input for raw lines, and a function that makes a frame for it.
-func encryptedLines(t *testing.T, compression codec.Codec) (Config, func(text string) string) {
+func encryptedLines(t *testing.T, compression compress.Codec) (Config, func(text string) string) {
 	cfg := Config{Format: "raw", Compression: string(compression), Encryption: &EncryptionConfig{Key: keyText(1), KeyID: "k", Cipher: "aes256gcm"}}
 	keys, err := cfg.Encryption.Keys()
 	must(t, err)
@@ -34,7 +34,7 @@ func encryptedLines(t *testing.T, compression codec.Codec) (Config, func(text st
 
 func TestDecryptionFollowsAFileAndResumes(t *testing.T) {
 	t.Parallel()
-	for _, compression := range []codec.Codec{codec.None, codec.Zstd} {
+	for _, compression := range []compress.Codec{compress.None, compress.Zstd} {
 		cfg, frame := encryptedLines(t, compression)
 		first, second := frame("a\nb\n"), frame("c\n")
 		r := newRig(t, cfg, first+second[:20])
@@ -64,7 +64,7 @@ func TestDecryptionFollowsAFileAndResumes(t *testing.T) {
 
 func TestDecryptionErrorsNameTheFile(t *testing.T) {
 	t.Parallel()
-	cfg, frame := encryptedLines(t, codec.None)
+	cfg, frame := encryptedLines(t, compress.None)
 	otherKey := cfg
 	otherKey.Encryption = &EncryptionConfig{Key: keyText(2), KeyID: "k", Cipher: "aes256gcm"}
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // TestDropFolderHistories draws what partners, operators and owners do to a drop folder. MQB_DROP_HISTORIES is the

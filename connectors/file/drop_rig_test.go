@@ -17,9 +17,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/flow/idle"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -79,7 +79,7 @@ func (d *dropFolder) content(values ...string) string {
 	case "csv":
 		return "v\n" + text
 	case "csv.gz":
-		return string(pack(d, codec.Gzip, "v\n"+text))
+		return string(pack(d, compress.Gzip, "v\n"+text))
 	}
 
 	if len(rows) == 0 { // the header of Avro ends with the marker that also ends each block

@@ -12,8 +12,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/flow/idle"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -282,7 +282,7 @@ func TestEndedPositionWithoutASealKeepsAFileThatLooksAlike(t *testing.T) {
 func TestPositionIsSetByTheNumbersOfAllFilesOfAName(t *testing.T) {
 	eachDropKind(t, deleting, func(d *dropFolder) {
 		seek := func(number int64) (message.Position, error) {
-			ctx := seekfrom.With(d.Context(), map[string]checkpoint.Record{d.partition().ID: d.record})
+			ctx := resume.WithRecords(d.Context(), map[string]checkpoint.Record{d.partition().ID: d.record})
 			return d.source().Seek(ctx, d.partition(), strconv.FormatInt(number, 10))
 		}
 

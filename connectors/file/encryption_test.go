@@ -15,8 +15,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/sinktest"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -28,11 +28,11 @@ var (
 	bothKey = &EncryptionConfig{Key: keyText(2), KeyID: "new", Cipher: "aes256gcm", DecryptKeys: map[string]string{"old": keyText(1)}}
 )
 
-func decrypted(t testing.TB, data string, c codec.Codec) string {
+func decrypted(t testing.TB, data string, c compress.Codec) string {
 	t.Helper()
 	keys, err := bothKey.Keys()
 	must(t, err)
-	r, err := crypt.NewReader(keys, c, strings.NewReader(data), codec.MaxWindow)
+	r, err := crypt.NewReader(keys, c, strings.NewReader(data), compress.MaxWindow)
 	must(t, err)
 	defer r.Close()
 
@@ -68,7 +68,7 @@ func TestEncryptedAppendConformance(t *testing.T) {
 					return nil
 				}
 
-				return splitRecords(t, cfg.Path, decrypted(t, contentOf(t, cfg.Path), codec.Zstd), "raw")
+				return splitRecords(t, cfg.Path, decrypted(t, contentOf(t, cfg.Path), compress.Zstd), "raw")
 			},
 		}
 	}})
@@ -95,7 +95,7 @@ func TestAnEncryptedCSVFileIsContinuedAfterACrashAndARotation(t *testing.T) {
 	put(t, w, `{"n":2,"name":"bob"}`)
 	stored := string(state(t, w)) + contentOf(t, cfg.Path) + contentOf(t, filesink.ManifestPath(cfg.Path))
 
-	if got := decrypted(t, contentOf(t, cfg.Path), codec.None); got != "name,n\nalice,1\nbob,2\n" {
+	if got := decrypted(t, contentOf(t, cfg.Path), compress.None); got != "name,n\nalice,1\nbob,2\n" {
 		t.Errorf("%q", got)
 	}
 
@@ -150,7 +150,7 @@ func TestAnExistingEncryptedFileIsContinuedOnlyIfItIsComplete(t *testing.T) {
 		must(t, w.Close())
 	}
 
-	if got := decrypted(t, contentOf(t, cfg.Path), codec.None); got != "old\nnew\n" {
+	if got := decrypted(t, contentOf(t, cfg.Path), compress.None); got != "old\nnew\n" {
 		t.Errorf("%q", got)
 	}
 
@@ -199,7 +199,7 @@ func TestAnEncryptedPartKeepsItsPromiseAcrossARotation(t *testing.T) {
 	}
 
 	must(t, w.Publish(t.Context(), promise))
-	if got := decrypted(t, contentOf(t, filepath.Join(cfg.Path, promise.Name)), codec.None); got != record+"\n" || filepath.Ext(promise.Name) != ".enc" {
+	if got := decrypted(t, contentOf(t, filepath.Join(cfg.Path, promise.Name)), compress.None); got != record+"\n" || filepath.Ext(promise.Name) != ".enc" {
 		t.Errorf("%s has %d bytes", promise.Name, len(got))
 	}
 }
@@ -218,7 +218,7 @@ func TestAPipeGetsEncryptedFrames(t *testing.T) {
 	put(t, w.(connectors.PlainWriter), "1", "2")
 	put(t, w.(connectors.PlainWriter), "3")
 	must(t, w.Close())
-	if text := decrypted(t, <-got, codec.Gzip); text != "1\n2\n3\n" {
+	if text := decrypted(t, <-got, compress.Gzip); text != "1\n2\n3\n" {
 		t.Errorf("%q", text)
 	}
 }

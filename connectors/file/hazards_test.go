@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -78,7 +78,7 @@ func TestLineThatWasRefusedIsReadAgainAfterARestart(t *testing.T) {
 // A new reader must not read the file from its start again.
 func TestReopenedReaderGoesOnAtItsPosition(t *testing.T) {
 	t.Parallel()
-	for _, c := range []codec.Codec{codec.None, codec.Zstd} {
+	for _, c := range []compress.Codec{compress.None, compress.Zstd} {
 		var text strings.Builder
 		text.WriteString("n\n")
 		for i := range 300_000 {
@@ -86,7 +86,7 @@ func TestReopenedReaderGoesOnAtItsPosition(t *testing.T) {
 		}
 
 		content := text.String()
-		if c != codec.None {
+		if c != compress.None {
 			content = string(pack(t, c, content))
 		}
 

@@ -16,8 +16,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/partdir"
 	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/folders"
 	"github.com/mqbridge/mqb/route"
 )
 

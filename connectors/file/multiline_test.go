@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -61,7 +61,7 @@ func addToLog(t *testing.T, path, text string) {
 func TestLinesAreJoinedInEachFormOfAFile(t *testing.T) {
 	t.Parallel()
 	const text = "orphan\r\n1\r\n a\r\n\r\n2\r\n3\r\n b"
-	for content, compression := range map[string]string{text: "", "\ufeff" + text: "", string(pack(t, codec.Gzip, text)): "gzip"} {
+	for content, compression := range map[string]string{text: "", "\ufeff" + text: "", string(pack(t, compress.Gzip, text)): "gzip"} {
 		cfg := joining(time.Hour)
 		cfg.Compression = compression
 		r := newRig(t, cfg, content)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -101,7 +101,7 @@ func readInSteps(t *testing.T, cfg Config, text string) []string {
 // If the reader of a pipe stops at the first end, records of later writers are lost.
 func TestAFollowedPipeIsReadOnWhenAnotherWriterComes(t *testing.T) {
 	t.Parallel()
-	for _, c := range []codec.Codec{codec.None, codec.Gzip, codec.Zstd} { // lz4 buffers 64 KiB
+	for _, c := range []compress.Codec{compress.None, compress.Gzip, compress.Zstd} { // lz4 buffers 64 KiB
 		r, s := fifo(t, Config{Format: "raw", Compression: string(c)})
 		r.spec.ExitOnEmpty = false
 		rd, err := r.openPipe(s, message.Position{})
@@ -113,7 +113,7 @@ func TestAFollowedPipeIsReadOnWhenAnotherWriterComes(t *testing.T) {
 			text, want := rows(1000*i, 1000)
 			done := make(chan error)
 			go func() {
-				if c != codec.None {
+				if c != compress.None {
 					text = string(pack(t, c, text))
 				}
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -109,7 +109,7 @@ func compareReadAhead(t *testing.T, seeds uint64) {
 
 		mismatch := []string{"warn", "fail"}[rng.IntN(2)]
 		stop, end := rng.IntN(4) == 0, rng.IntN(2) == 0
-		read := func(worth int64, c codec.Codec) ([]string, error) {
+		read := func(worth int64, c compress.Codec) ([]string, error) {
 			r := &rig{TB: t, path: path, stop: stop, cfg: Config{Path: path, Format: format, Compression: string(c), CSV: CSVConfig{Header: true, OnMismatch: mismatch}}}
 			r.spec = route.Spec{BatchSize: 1 + rng.IntN(20), MaxRecordBytes: 64, ExitOnEmpty: end}
 			rd := r.mustOpen(message.Position{})
@@ -117,8 +117,8 @@ func compareReadAhead(t *testing.T, seeds uint64) {
 			r.src.MinReadAhead = worth
 			return readToEnd(t, r, rd)
 		}
-		want, wantErr := read(1<<40, codec.None)
-		compare := func(c codec.Codec) {
+		want, wantErr := read(1<<40, compress.None)
+		compare := func(c compress.Codec) {
 			t.Helper()
 			got, gotErr := read(1, c)
 			if !slices.Equal(got, want) {
@@ -129,7 +129,7 @@ func compareReadAhead(t *testing.T, seeds uint64) {
 				t.Fatalf("seed %d, %s %q: ahead %v, in order %v", seed, format, in.String(), gotErr, wantErr)
 			}
 		}
-		compare(codec.None)
+		compare(compress.None)
 		// The same in two compressed members.
 		c, cut := codecs[rng.IntN(len(codecs))], rng.IntN(in.Len()+1)
 		if err := os.WriteFile(path, pack(t, c, in.String()[:cut], in.String()[cut:]), 0o644); err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +20,7 @@ func TestPositionIsSetByTheNumbersOfTheWholeLog(t *testing.T) {
 	wantAfter := func(value, want string) message.Position {
 		t.Helper()
 		partition := r.src.NewPartition("in.dat")
-		ctx := seekfrom.With(t.Context(), map[string]checkpoint.Record{partition.ID: {Position: stored}})
+		ctx := resume.WithRecords(t.Context(), map[string]checkpoint.Record{partition.ID: {Position: stored}})
 		at, err := r.src.Seek(ctx, partition, value)
 		if err != nil {
 			if reason, isRefused := strings.CutPrefix(want, "refused: "); !isRefused || !strings.Contains(err.Error(), reason) {
@@ -94,7 +94,7 @@ func TestPositionGoesBackInALogWithAHeader(t *testing.T) {
 	write(t, r.path, "4\n")
 
 	partition := r.src.NewPartition("in.dat")
-	ctx := seekfrom.With(t.Context(), map[string]checkpoint.Record{partition.ID: {Position: stored, Source: r.id}})
+	ctx := resume.WithRecords(t.Context(), map[string]checkpoint.Record{partition.ID: {Position: stored, Source: r.id}})
 	at, err := r.src.Seek(ctx, partition, "2")
 	if err != nil {
 		t.Fatal(err)

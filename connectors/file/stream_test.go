@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/file/internal/filesource"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -140,7 +140,7 @@ func TestCompressedCSVKeepsItsHeaderOverARestart(t *testing.T) {
 
 func TestRecordThatNeverEndsInACompressedFileIsAnErrorNotAllTheMemory(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, Config{Format: "raw", Compression: "gzip"}, string(pack(t, codec.Gzip, "a\n"+strings.Repeat("no line end ", 1<<20))))
+	r := newRig(t, Config{Format: "raw", Compression: "gzip"}, string(pack(t, compress.Gzip, "a\n"+strings.Repeat("no line end ", 1<<20))))
 	r.spec.MaxRecordBytes = 1 << 10
 	got, _, err := drain(t, r.mustOpen(message.Position{}))
 	if !slices.Equal(got, []string{"a"}) || connectors.Classify(err) != connectors.ClassData {
@@ -268,7 +268,7 @@ func TestPipeThatNobodyWritesToCanBeClosed(t *testing.T) {
 
 func TestLargePipeIsReadWhole(t *testing.T) {
 	t.Parallel()
-	for _, c := range []codec.Codec{codec.None, codec.Zstd} {
+	for _, c := range []compress.Codec{compress.None, compress.Zstd} {
 		text, want := rows(0, 100_000)
 		r, s := fifo(t, Config{Format: "raw", Compression: string(c)})
 		rd, err := r.openPipe(s, message.Position{})
@@ -278,7 +278,7 @@ func TestLargePipeIsReadWhole(t *testing.T) {
 
 		done := make(chan error)
 		go func() {
-			if c != codec.None {
+			if c != compress.None {
 				text = string(pack(t, c, text))
 			}
 
@@ -316,7 +316,7 @@ func TestPipeGuaranteesNothing(t *testing.T) {
 // The second run of a route once read the end of the file as new text.
 func TestACompressedFileWithoutALastLineEndCanBeReadToItsEndTwice(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, Config{Format: "raw", Compression: "gzip"}, string(pack(t, codec.Gzip, "a\nb")))
+	r := newRig(t, Config{Format: "raw", Compression: "gzip"}, string(pack(t, compress.Gzip, "a\nb")))
 	r.spec.ExitOnEmpty = true
 	got, at, err := drain(t, r.mustOpen(message.Position{}))
 	if !errors.Is(err, connectors.ErrEndOfInput) || !slices.Equal(got, []string{"a", "b"}) {

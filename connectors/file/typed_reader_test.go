@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -118,7 +118,7 @@ func wantFailure(t *testing.T, err error, class connectors.Class, text string) {
 }
 
 func TestParquetSourceConformance(t *testing.T) {
-	for _, outer := range []codec.Codec{"", codec.Gzip} {
+	for _, outer := range []compress.Codec{"", compress.Gzip} {
 		sourcetest.Run(t, sourcetest.Harness{New: func(t *testing.T) *sourcetest.Subject {
 			cfg := Config{Path: filepath.Join(t.TempDir(), "in.parquet"+outer.Extension()), Format: format.Parquet}
 			write(t, cfg.Path, suiteFormat{codec: outer}.packed(t, encodeTyped(t, cfg.Format, numberedObjects(0, 300)...)))

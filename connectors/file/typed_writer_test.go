@@ -16,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/file/internal/filesink"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/sinktest"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/route"
 )
 

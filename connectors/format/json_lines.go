@@ -8,7 +8,7 @@ import (
 	"io"
 	"regexp"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 var (

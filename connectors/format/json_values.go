@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // valueSplitter is a reader that puts each JSON value of another reader on its own line. It does so if

@@ -15,9 +15,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/memory"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/flow/memshare"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -59,7 +59,7 @@ func newServerSource(c *Config, site connectors.Site) (connectors.Source, error)
 	}
 	return &serverSource{
 		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, c.servedPaths()...),
-		bodies: listen.BodyReader{Budget: budget.For(memory.BodiesOf(site.Spec.Name)), Limit: int64(c.MaxDecoding)}, tokens: listen.NewTokens(c.tokens()...),
+		bodies: listen.BodyReader{Budget: budget.For(memshare.BodiesOf(site.Spec.Name)), Limit: int64(c.MaxDecoding)}, tokens: listen.NewTokens(c.tokens()...),
 	}, nil
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/memory"
+	"github.com/mqbridge/mqb/internal/flow/memshare"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -77,7 +77,7 @@ func newSource(c *Config, site connectors.Site) (connectors.Source, error) {
 		config: c, node: site.Env.Node, endpoint: endpoint, releasePaths: listen.Reserve(endpoint, path),
 		headers:  c.headers(),
 		idHeader: textproto.CanonicalMIMEHeaderKey(c.MessageIDHeader),
-		bodies:   listen.BodyReader{Budget: budget.For(memory.BodiesOf(site.Spec.Name)), Limit: min(int64(c.MaxBodyBytes), int64(site.Spec.MaxRecordBytes))},
+		bodies:   listen.BodyReader{Budget: budget.For(memshare.BodiesOf(site.Spec.Name)), Limit: min(int64(c.MaxBodyBytes), int64(site.Spec.MaxRecordBytes))},
 		slots:    make(chan struct{}, c.ConcurrencyLimit),
 		tokens:   listen.NewTokens(c.BearerToken...), verifier: verifier, credentials: credentials,
 	}, nil

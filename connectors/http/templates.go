@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/mqbridge/mqb/connectors/destination"
-	"github.com/mqbridge/mqb/internal/urltemplate"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -20,12 +20,12 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/breaker"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/memory"
-	"github.com/mqbridge/mqb/internal/urltemplate"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/breaker"
+	"github.com/mqbridge/mqb/internal/flow/memshare"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -48,7 +48,7 @@ type writer struct {
 
 func newWriter(s *sink, claim connectors.Claim) *writer {
 	w := &writer{sink: s, claim: claim, rule: s.rule.ForRun(claim)}
-	w.answers = listen.BodyReader{Budget: claim.Budget.For(memory.BodiesOf(claim.Route)), Limit: int64(claim.Spec.MaxRecordBytes)}
+	w.answers = listen.BodyReader{Budget: claim.Budget.For(memshare.BodiesOf(claim.Route)), Limit: int64(claim.Spec.MaxRecordBytes)}
 	w.life, w.identity, w.targetPath = wait.NewLifetime(), claim.Identity(), s.target.EscapedPath()
 	// Two requests for one record may go to different URLs of a service, which must not mistake the second
 	// one for a repeat. A queue may deliver a message to another partition.

@@ -13,8 +13,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/httplogin"
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 	"github.com/mqbridge/mqb/route"
 )
 

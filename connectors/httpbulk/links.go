@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/urltemplate"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/route"
 )
 

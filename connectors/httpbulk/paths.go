@@ -6,7 +6,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
 )
 
 // knownReadings has the readings of the paths in configurations, which are needed for each item of an answer.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/displaced"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // rewrite is an update that needs several requests: it moves a document, or takes values from the stored one.

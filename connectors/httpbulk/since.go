@@ -11,7 +11,7 @@ import (
 	"github.com/ncruces/go-strftime"
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/timetext"
+	"github.com/mqbridge/mqb/internal/text/timetext"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -18,11 +18,11 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/throttle"
-	"github.com/mqbridge/mqb/internal/urltemplate"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/text/urltemplate"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 )
 
 // stream is an answer with a record in each line, or with server-sent events.

@@ -10,9 +10,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/displaced"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -84,7 +84,7 @@ func newWriter(s *sink, claim connectors.Claim) (*writer, error) {
 		encoder.warnOfMissingOperation()
 	}
 
-	w := &writer{caller: newCaller(s, claim), encoder: encoder, maxBytes: int(s.config.MaxBytes), displaced: removal.Displaced(claim.Removals).Of(claim.Leg)}
+	w := &writer{caller: newCaller(s, claim), encoder: encoder, maxBytes: int(s.config.MaxBytes), displaced: deleteguard.Displaced(claim.Removals).Of(claim.Leg)}
 	w.splitter.RequestEnd = w.requestEnd
 
 	return w, nil

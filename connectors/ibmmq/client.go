@@ -15,8 +15,8 @@ import (
 	"github.com/Azure/go-amqp"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/route"
 )
 

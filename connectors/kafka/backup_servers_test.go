@@ -22,8 +22,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore"
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
 )

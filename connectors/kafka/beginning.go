@@ -18,13 +18,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/mirrorloop"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/seekfrom"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/mirrorloop"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -266,7 +266,7 @@ func (c *copiedPartition) findLack(ctx context.Context, target *committedLog, is
 
 // startsLate reports whether the route is meant to leave out the records that its source had at first.
 func (c *copiedPartition) startsLate() bool {
-	return c.sink.mirror.input.settings.first == "latest" || c.claim.Start == seekfrom.AfterCopies
+	return c.sink.mirror.input.settings.first == "latest" || c.claim.Start == resume.AfterCopies
 }
 
 // findGroupStart notes the offset at which a group makes a new route start. A start that the user has chosen doesn't

@@ -16,7 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"

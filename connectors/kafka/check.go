@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/route"
 )
 

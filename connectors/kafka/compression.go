@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 )
 
 // compressedRuns has the runKey of each faithful copy whose reader has met a compressed batch. Its writers look it up

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/combine"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/lib/combine"
 	"github.com/mqbridge/mqb/route"
 )
 

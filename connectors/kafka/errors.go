@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // wrapError adds the context and the class of an error. Errors that need a new

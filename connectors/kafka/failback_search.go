@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
 )
 
 const (

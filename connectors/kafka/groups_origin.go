@@ -17,7 +17,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -154,7 +154,7 @@ func (o *origin) noteBase(ctx context.Context) {
 // The first message can't tell, since a filter may have dropped earlier ones.
 func (o *origin) findStart(ctx context.Context) (int64, error) {
 	claim := o.claim
-	if claim.Start == seekfrom.AfterCopies {
+	if claim.Start == resume.AfterCopies {
 		return math.MaxInt64, nil // a later start is safe, and spares a second search
 	}
 

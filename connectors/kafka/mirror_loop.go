@@ -11,7 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 )
 
 // mirrorsTopic has a record for each topic of its cluster that an exact mirror fills. A faithful copy adds nothing

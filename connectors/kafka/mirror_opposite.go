@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	dial "github.com/mqbridge/mqb/internal/dial/kafka"
-	"github.com/mqbridge/mqb/internal/mirrorloop"
+	"github.com/mqbridge/mqb/internal/kafka/mirrorloop"
 	"github.com/mqbridge/mqb/route"
 )
 

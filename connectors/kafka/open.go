@@ -9,10 +9,10 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/seekfrom"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
 )
 
 // Open resumes at the recorded position. The first run starts at the committed offset
@@ -114,7 +114,7 @@ func (r *reader) startPosition(ctx context.Context, topic kadm.TopicID, log offs
 	}
 
 	start := position{topic: topic, offset: log.start, epoch: -1}
-	if r.claim.Start == seekfrom.AfterCopies {
+	if r.claim.Start == resume.AfterCopies {
 		var err error
 		start.offset, err = r.startAfterCopies(ctx, log)
 		r.chosen = true // so that the search isn't repeated

@@ -11,9 +11,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/destination"
-	"github.com/mqbridge/mqb/internal/combine"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
+	"github.com/mqbridge/mqb/internal/lib/combine"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/route"
 )
 

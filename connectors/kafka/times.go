@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -50,7 +50,7 @@ func (r *reader) startAtSince(ctx context.Context, log offsetRange) (int64, erro
 // isPassed reports whether a record only moves the position: a marker, or one that is older than the range of a copy.
 // A faithful copy keeps those, since it reproduces a part of the log. So does any copy if a record has no valid time.
 func (r *reader) isPassed(rec *kgo.Record) bool {
-	if r.claim.Start != seekfrom.OnlySince || r.claim.Spec.FaithfulCopy || rec.Attrs.IsControl() {
+	if r.claim.Start != resume.OnlySince || r.claim.Spec.FaithfulCopy || rec.Attrs.IsControl() {
 		return rec.Attrs.IsControl()
 	}
 

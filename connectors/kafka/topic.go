@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // topicSettings is what a writer has found out about a topic.

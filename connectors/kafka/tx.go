@@ -15,8 +15,8 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/sharing"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -99,7 +99,7 @@ type member struct {
 	last      atomic.Pointer[commitRequest]
 }
 
-var _ sharing.Session = (*member)(nil)
+var _ resume.SharedSession = (*member)(nil)
 
 // Session implements connectors.Prepared.
 func (m *member) Session() string { return m.session.id }

@@ -8,11 +8,11 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
-	"github.com/mqbridge/mqb/internal/staleread"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume/staleread"
 )
 
-// Leave implements sharing.Session. If the record may still name the session, the session ends now. Otherwise new runs
+// Leave implements resume.SharedSession. If the record may still name the session, the session ends now. Otherwise new runs
 // would join it until the next claim ends it.
 func (m *member) Leave(ctx context.Context, key, run string) {
 	if m.session.endError() != nil {

@@ -13,9 +13,9 @@ import (
 
 	ckpt "github.com/mqbridge/mqb/checkpoint/kafka"
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

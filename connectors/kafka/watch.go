@@ -15,11 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/mqbridge/mqb/connectors/destination"
-	"github.com/mqbridge/mqb/internal/combine"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
+	"github.com/mqbridge/mqb/internal/lib/combine"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

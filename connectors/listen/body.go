@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 	"github.com/mqbridge/mqb/message"
 )
 

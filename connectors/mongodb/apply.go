@@ -16,9 +16,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/displaced"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 )
 
 // applier applies the rows of one write or one transaction to a collection, in their order.

@@ -6,11 +6,11 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 )
 
-// guardFilter is the removal.Guard of the output for the rows of one source table.
+// guardFilter is the deleteguard.Guard of the output for the rows of one source table.
 type guardFilter struct {
 	source  *message.Table
 	filter  bson.Raw // nil without tests
@@ -25,7 +25,7 @@ func (e *encoder) guardFor(source *message.Table) *guardFilter {
 
 	var conditions bson.A
 	e.guard = &guardFilter{source: source}
-	e.guard.isWhole = e.changes.BindGuard(func(test removal.Test) bool {
+	e.guard.isWhole = e.changes.BindGuard(func(test deleteguard.Test) bool {
 		condition := e.conditionOf(test, test.Source(e.guard.source))
 		if condition != nil {
 			conditions = append(conditions, condition)
@@ -42,7 +42,7 @@ func (e *encoder) guardFor(source *message.Table) *guardFilter {
 }
 
 // conditionOf returns nil if a stored field may compare differently than in the filter. from may be nil.
-func (e *encoder) conditionOf(test removal.Test, from *message.Column) bson.M {
+func (e *encoder) conditionOf(test deleteguard.Test, from *message.Column) bson.M {
 	field := test.Field
 	if e.config.Format != formatRaw || field == "_id" || field == e.config.DeletedColumn || strings.ContainsAny(field, ".$") {
 		return nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // Only the unique index of key keeps a key from getting a second document. After a collection is dropped, the next

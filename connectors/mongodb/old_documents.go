@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/route"
 )
 

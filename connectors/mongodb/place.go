@@ -3,7 +3,7 @@ package mongodb
 import (
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 

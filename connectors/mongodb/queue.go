@@ -13,9 +13,9 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"github.com/mqbridge/mqb/connectors/delivery"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/displaced"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 )
 
 // rewrite applies a row of actionRewrite.

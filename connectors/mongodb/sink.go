@@ -15,10 +15,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	dial "github.com/mqbridge/mqb/internal/db/mongodb"
-	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -65,7 +65,7 @@ func (s *sink) openWriter(ctx context.Context, coll *mongo.Collection, claim con
 }
 
 func (t *target) newWriter(claim connectors.Claim) *writer {
-	return &writer{target: t, gate: claim.Gate, displaced: removal.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
+	return &writer{target: t, gate: claim.Gate, displaced: deleteguard.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
 }
 
 // createCollection creates what key, ttl_seconds and capped_size_bytes ask for. The first insert

@@ -15,10 +15,10 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/mongodb"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
-	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -90,7 +90,7 @@ func (p *txPrepared) Open(ctx context.Context, claim connectors.Claim) (connecto
 		return nil, err
 	}
 
-	w := &txWriter{sink: p.sink, session: p.session, store: store, gate: claim.CommitGate(), displaced: removal.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
+	w := &txWriter{sink: p.sink, session: p.session, store: store, gate: claim.CommitGate(), displaced: deleteguard.Displaced(claim.Removals).Of(claim.Leg), life: wait.NewLifetime()}
 	if p.sink.template != nil {
 		w.targets = newTargets(p.sink.sink, p.coll.Database(), claim, func(to *target) *target { return to })
 	} else if w.fixed, err = p.sink.openTarget(ctx, p.coll, claim); err != nil {

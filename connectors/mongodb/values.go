@@ -12,8 +12,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,14 +22,14 @@ import (
 type typedValues struct {
 	// rounds is on_inexact: round. The converters never round.
 	rounds             bool
-	converter, doubles convert.Converter
+	converter, doubles colconv.Converter
 
 	// roundsTimes means that on_inexact is not set. The times of exactFields are still refused.
 	roundsTimes bool
 	exactFields []string
 	version     string // the field that is never rounded, or ""
 	field       string // that is being appended
-	rounded     convert.RoundedFields
+	rounded     colconv.RoundedFields
 }
 
 // appendColumn appends the value of a column, which raw spells as JSON.
@@ -49,7 +49,7 @@ func (t *typedValues) appendColumn(dst, raw []byte, column *message.Column, dept
 	case message.TypeBytes:
 		return appendBinary(dst, bson.TypeBinaryGeneric, v.Text), bson.TypeBinary, nil
 	case message.TypeUUID:
-		if id, ok := convert.ParseUUID(v.Text); ok {
+		if id, ok := colconv.ParseUUID(v.Text); ok {
 			return appendBinary(dst, bson.TypeBinaryUUID, id[:]), bson.TypeBinary, nil
 		}
 	case message.TypeDate, message.TypeTimestamp, message.TypeInstant:
@@ -210,7 +210,7 @@ func mantissaOf(number string) []byte {
 }
 
 // appendDate appends a time without a zone as UTC, and a date as its midnight.
-func (t *typedValues) appendDate(dst []byte, v convert.Value, raw []byte) ([]byte, error) {
+func (t *typedValues) appendDate(dst []byte, v colconv.Value, raw []byte) ([]byte, error) {
 	moment, isFinite := v.Moment()
 	at, exists := moment.Time()
 	switch {

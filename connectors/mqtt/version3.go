@@ -8,7 +8,7 @@ import (
 	v5 "github.com/eclipse/paho.golang/packets"
 	v3 "github.com/eclipse/paho.mqtt.golang/packets"
 
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // translatedConn is a connection to a broker that speaks MQTT 3.1.1. The client speaks MQTT 5 with it.

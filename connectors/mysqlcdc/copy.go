@@ -13,9 +13,9 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/db/relay"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 )
 

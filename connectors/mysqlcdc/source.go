@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 

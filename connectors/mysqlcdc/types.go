@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // maxPackedTypes bounds the bytes of the types in a position, which is enough for some thousand columns.

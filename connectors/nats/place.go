@@ -5,7 +5,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/mqbridge/mqb/internal/recordname"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
 	"github.com/mqbridge/mqb/message"
 )
 

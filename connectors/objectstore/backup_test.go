@@ -11,7 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 )
 
 func TestAPromiseOfABackupSurvivesAChangeOfSettings(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // bucket is a prefix in an object store. An object appears with its whole content or not at all, so

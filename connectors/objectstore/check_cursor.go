@@ -11,9 +11,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 )
 

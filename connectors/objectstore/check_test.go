@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
-	"github.com/mqbridge/mqb/internal/copycheck"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -23,8 +23,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -196,7 +196,7 @@ func testGoogleAttributes(t *testing.T, store testStore) {
 	p := store.newPrefix(t)
 	name, _, _ := strings.Cut(p.path, "/")
 	objects := "/storage/v1/b/" + name + "/o"
-	sendJSON(t, http.MethodPost, store.endpoint+"/upload"+objects+"?uploadType=media&contentEncoding=gzip&name=some/where/a.gz", pack(t, "row\n", codec.Gzip, "", crypt.Object))
+	sendJSON(t, http.MethodPost, store.endpoint+"/upload"+objects+"?uploadType=media&contentEncoding=gzip&name=some/where/a.gz", pack(t, "row\n", compress.Gzip, "", crypt.Object))
 
 	r := newInputRig(t, p.input(""))
 	r.expect("row")

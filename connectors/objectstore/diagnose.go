@@ -2,8 +2,8 @@ package objectstore
 
 import (
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // diagnose implements connectors.Type.Diagnose.

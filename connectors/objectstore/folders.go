@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/folders"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -8,9 +8,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -69,7 +69,7 @@ func (c *Config) fileConfig() *fileconfig.Config {
 		Path: "objects", Format: c.Format, Encoding: c.Encoding, Delimiter: c.Delimiter, CSV: c.CSV,
 		Encryption: c.Encryption, SourceMetadata: c.SourceMetadata, IgnoreFolders: c.IgnoreFolders, FolderFields: c.FolderFields, SchemaConfig: c.SchemaConfig,
 	}
-	if c.Compression != string(codec.None) { // otherwise the extension of each key decides
+	if c.Compression != string(compress.None) { // otherwise the extension of each key decides
 		config.Compression = c.Compression
 	}
 
@@ -158,5 +158,5 @@ func hasRecordExtension(name string) bool {
 
 // contentExtension returns the extension in lower case, without those of compression and encryption.
 func contentExtension(name string) string {
-	return codec.ContentExtension(strings.TrimSuffix(strings.ToLower(name), crypt.Extension))
+	return compress.ContentExtension(strings.TrimSuffix(strings.ToLower(name), crypt.Extension))
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sourcetest"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -60,7 +60,7 @@ func testInputConformance(t *testing.T, store testStore) {
 	}})
 }
 
-func pack(t *testing.T, text string, compression codec.Codec, key string, layout crypt.Layout) string {
+func pack(t *testing.T, text string, compression compress.Codec, key string, layout crypt.Layout) string {
 	t.Helper()
 	var config *crypt.Config
 	if key != "" {
@@ -156,13 +156,13 @@ func testSameRecordsAsFile(t *testing.T, server *harness.S3Server) {
 		"utf16.txt":       {"format: auto,", "\xff\xfea\x00\n\x00b\x00\n\x00c\x00\n\x00d\x00", 4},
 		"delimiter.txt":   {"format: raw, delimiter: '||',", "a||b||c||d\n||e", 5},
 		"wide.jsonl":      {strict, wide + strings.Repeat("y", 6<<20) + "\nbroken\n" + wide, 26},
-		"lines.jsonl.gz":  {strict, pack(t, lines, codec.Gzip, "", 0), 11},
-		"lines.jsonl.lz4": {strict, pack(t, lines, codec.LZ4, "", 0), 11},
-		"table.csv.zst":   {csv, pack(t, table, codec.Zstd, "", 0), 9},
-		"no-extension":    {strict + "compression: gzip,", pack(t, lines, codec.Gzip, "", 0), 11},
-		"one.jsonl.enc":   {strict + encrypted, pack(t, lines, codec.None, testKey, crypt.Object), 11},
-		"one.csv.gz.enc":  {csv + encrypted, pack(t, table, codec.Gzip, testKey, crypt.Object), 9},
-		"frames.zst.enc":  {strict + encrypted, pack(t, wide, codec.Zstd, testKey, crypt.File), 12},
+		"lines.jsonl.gz":  {strict, pack(t, lines, compress.Gzip, "", 0), 11},
+		"lines.jsonl.lz4": {strict, pack(t, lines, compress.LZ4, "", 0), 11},
+		"table.csv.zst":   {csv, pack(t, table, compress.Zstd, "", 0), 9},
+		"no-extension":    {strict + "compression: gzip,", pack(t, lines, compress.Gzip, "", 0), 11},
+		"one.jsonl.enc":   {strict + encrypted, pack(t, lines, compress.None, testKey, crypt.Object), 11},
+		"one.csv.gz.enc":  {csv + encrypted, pack(t, table, compress.Gzip, testKey, crypt.Object), 9},
+		"frames.zst.enc":  {strict + encrypted, pack(t, wide, compress.Zstd, testKey, crypt.File), 12},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), name)
@@ -287,7 +287,7 @@ func testChangedObjects(t *testing.T, server *harness.S3Server) {
 
 func testUndecodableObjects(t *testing.T, server *harness.S3Server) {
 	bucket := newTestBucket(t, server)
-	packed, sealed := pack(t, "a\nb\n", codec.Gzip, "", 0), pack(t, "a\nb\n", codec.None, testKey, crypt.Object)
+	packed, sealed := pack(t, "a\nb\n", compress.Gzip, "", 0), pack(t, "a\nb\n", compress.None, testKey, crypt.Object)
 	otherKey := "encryption: {key: '" + base64.StdEncoding.EncodeToString(make([]byte, 32)) + "'},"
 	for name, c := range map[string]struct {
 		keys, content string
@@ -409,7 +409,7 @@ func testRangesAndRights(t *testing.T, server *harness.S3Server) {
 
 	// A broken download is neither the end of an object, nor a reason to skip it.
 	text := numberedLines("%d", 0, 2000)
-	for name, content := range map[string]string{"a.txt": text, "a.gz": pack(t, text, codec.Gzip, "", 0), "a.zst": pack(t, text, codec.Zstd, "", 0), "a.lz4": pack(t, text, codec.LZ4, "", 0)} {
+	for name, content := range map[string]string{"a.txt": text, "a.gz": pack(t, text, compress.Gzip, "", 0), "a.zst": pack(t, text, compress.Zstd, "", 0), "a.lz4": pack(t, text, compress.LZ4, "", 0)} {
 		bucket.put(name, content)
 		r = open(name)
 		proxy.setFault("cut for good")

@@ -11,8 +11,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -99,9 +99,9 @@ func (c *Config) IsCSV() bool { return c.Format == format.CSV }
 // partOptions returns the keys that describe the content of objects.
 func (c *Config) partOptions() parts.Options {
 	content := format.Config{Format: c.Format, CSV: &c.CSV, Compression: c.givenCompression(), Schema: &c.SchemaConfig, Faithful: c.isFaithful}
-	options := parts.Options{Sink: "object_store", Format: content, Codec: codec.None}
+	options := parts.Options{Sink: "object_store", Format: content, Codec: compress.None}
 	if !content.IsTyped() {
-		options.Codec = cmp.Or(codec.Codec(c.Compression), codec.None)
+		options.Codec = cmp.Or(compress.Codec(c.Compression), compress.None)
 	}
 
 	return options

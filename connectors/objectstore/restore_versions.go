@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // restoredTopic is a key of source.restored.

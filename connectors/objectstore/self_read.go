@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/folders"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 )
 
 // Reads reports whether this input would read what the output writes. Such a route never ends.

@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/combine"
+	"github.com/mqbridge/mqb/internal/lib/combine"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -64,7 +64,7 @@ func newSource(config any, site connectors.Site) (connectors.Source, error) {
 // sourceOfOutput returns a source of all that an output has written.
 func sourceOfOutput(output *Config, spec *route.Spec) *source {
 	config := *output
-	config.Compression = string(codec.None) // earlier parts may have another one, so their extensions decide
+	config.Compression = string(compress.None) // earlier parts may have another one, so their extensions decide
 
 	s := makeSource(&config, spec)
 	at, _ := parseLocation(config.URL) // the first request reports the error

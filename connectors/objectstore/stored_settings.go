@@ -13,8 +13,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/route"
 )
 

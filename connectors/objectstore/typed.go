@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/message"
@@ -40,7 +40,7 @@ func (c *Config) formatRemarks() []string {
 
 // givenCompression returns "" for the default, which differs between formats.
 func (c *Config) givenCompression() string {
-	if c.Compression == string(codec.None) && !c.hasCompression {
+	if c.Compression == string(compress.None) && !c.hasCompression {
 		return ""
 	}
 

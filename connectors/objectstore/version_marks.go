@@ -15,9 +15,9 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // marksFolder has a folder for each topic. The empty objects there say which topicVersion a topic id has.

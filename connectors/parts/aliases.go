@@ -1,12 +1,12 @@
 package parts
 
 import (
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 )
 
 // Codec is how a part is compressed: "none", "gzip", "zstd" or "lz4".
-type Codec = codec.Codec
+type Codec = compress.Codec
 
 // Keys encrypt and decrypt parts. The method Keys of a file.EncryptionConfig returns them.
 type Keys = crypt.Keys

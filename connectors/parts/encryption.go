@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 )
 
 // hideDigest returns the digest of a part as the checkpoint record may hold it. The result for a

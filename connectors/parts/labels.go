@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // Manifest says which route owns the parts in a directory. The first route that writes there
@@ -37,7 +37,7 @@ func CheckManifest(name string, content []byte) error {
 	}
 
 	_ = json.Unmarshal(content, &head) // the caller reports damage
-	return version.Check("the manifest "+name, head.V, manifestFormat)
+	return stateformat.Check("the manifest "+name, head.V, manifestFormat)
 }
 
 // NewManifest returns the manifest of the route that holds the claim.

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // deletesReceipts reports whether delete_receipts applies. The names of new receipts then have the id of their run.

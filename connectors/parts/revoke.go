@@ -12,8 +12,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 )
 
 var _ connectors.PartRevoker = (*writer)(nil)
@@ -22,8 +22,8 @@ var _ connectors.PartRevoker = (*writer)(nil)
 // part. Without compression, and with encryption, it has no bytes.
 var emptyParts = sync.OnceValues(func() (map[Codec][]byte, error) {
 	parts := map[Codec][]byte{}
-	for _, compression := range []Codec{codec.Gzip, codec.Zstd, codec.LZ4} {
-		packer, err := codec.NewPacker(compression)
+	for _, compression := range []Codec{compress.Gzip, compress.Zstd, compress.LZ4} {
+		packer, err := compress.NewPacker(compression)
 		if err != nil {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ var emptyParts = sync.OnceValues(func() (map[Codec][]byte, error) {
 func (w *inventory) mayMeetEmptyParts() bool { return w.comparesParts() || w.options.DateLayout != "" }
 
 // emptyPart returns what blocks a name. Its extension decides, since the settings may have changed.
-func (w *inventory) emptyPart(name string) []byte { return w.empty[codec.OfPath(name)] }
+func (w *inventory) emptyPart(name string) []byte { return w.empty[compress.OfPath(name)] }
 
 func (w *inventory) isEmptyPart(name string, size int64) bool {
 	return size <= int64(len(w.emptyPart(name)))

@@ -12,9 +12,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/folders"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/message"
 )

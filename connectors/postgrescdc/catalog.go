@@ -7,7 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // connectForQueries opens a connection that writes values as the stream does.

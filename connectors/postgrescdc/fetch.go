@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/relay"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // missedRows says that a published table shows rows that the route doesn't get. The zero value is none.

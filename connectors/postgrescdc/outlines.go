@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // outlines has what a tableList lacks, by OID. That has records of a fixed size, which all releases read.

@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

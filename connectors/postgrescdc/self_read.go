@@ -7,7 +7,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/loop"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 )
 

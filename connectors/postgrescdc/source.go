@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/cdc"
 	dial "github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 // The stream says nothing when a table is replaced or rewritten, or joins the publication with its

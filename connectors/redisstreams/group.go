@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/delivery"
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 var errNoGroup = errors.New("the consumer group does not exist")

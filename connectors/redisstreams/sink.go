@@ -16,8 +16,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/batches"
 	"github.com/mqbridge/mqb/connectors/destination"
 	dial "github.com/mqbridge/mqb/internal/dial/redis"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

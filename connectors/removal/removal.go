@@ -2,17 +2,17 @@
 // connectors.Claim, and applies them through changes.Reader.
 package removal
 
-import "github.com/mqbridge/mqb/internal/removal"
+import "github.com/mqbridge/mqb/internal/rows/deleteguard"
 
 type (
 	// Run is what one run knows about removals.
-	Run = removal.Run
+	Run = deleteguard.Run
 	// Output describes the way to one output.
-	Output = removal.Output
+	Output = deleteguard.Output
 	// Capture says whether the input captures the table of an output.
-	Capture = removal.Capture
+	Capture = deleteguard.Capture
 	// Guard has tests that all rows of a route pass.
-	Guard = removal.Guard
+	Guard = deleteguard.Guard
 	// Test says that a field has one of some values, or none of them.
-	Test = removal.Test
+	Test = deleteguard.Test
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/recordname"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/recordname"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -14,10 +14,10 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
@@ -153,7 +153,7 @@ func TestEnumTakesItsLabelsAndRefusesOthersByRow(t *testing.T) {
 
 func newTargetOf(t *testing.T, url string) (*encode.Target, error) {
 	t.Helper()
-	table, err := catalog.ReadPostgresTable(t.Context(), harness.PostgresConnect(t, url), dialect.TableName{Table: "t"})
+	table, err := tableinfo.ReadPostgresTable(t.Context(), harness.PostgresConnect(t, url), dialect.TableName{Table: "t"})
 	if err != nil {
 		return nil, err
 	}

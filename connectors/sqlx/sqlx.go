@@ -19,10 +19,10 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/outbox"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/sink"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/source"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -105,10 +105,10 @@ func TestKeysOfATableAreNotRounded(t *testing.T) {
 	t.Parallel()
 	const third, refused = `0.33333333333333333333`, "refused: rounding a key"
 	for _, server := range []valueServer{postgresValues(t), mysqlValues(t, &harness.MariaDB(t).MySQLAccess), sqliteValues(t)} {
-		checkValues(t, server, convert.Settings{}, []valueExample{{"real UNIQUE", third, nil, refused}, {"real PRIMARY KEY", third, nil, refused}})
+		checkValues(t, server, colconv.Settings{}, []valueExample{{"real UNIQUE", third, nil, refused}, {"real PRIMARY KEY", third, nil, refused}})
 	}
 
-	checkValues(t, postgresValues(t), convert.Settings{}, []valueExample{
+	checkValues(t, postgresValues(t), colconv.Settings{}, []valueExample{
 		{"real[] UNIQUE", "[" + third + "]", nil, refused},
 		{"real, EXCLUDE (abs(c1) WITH =)", third, nil, refused},
 		{"real, UNIQUE (id) INCLUDE (c2)", third, nil, "0.33333334"},

@@ -16,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/sqlx"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 	"github.com/mqbridge/mqb/test/harness"
@@ -74,7 +74,7 @@ func sqliteValues(t *testing.T) valueServer {
 }
 
 // checkValues writes each example by columns: auto and by insert_query. A table has a column for each type.
-func checkValues(t *testing.T, server valueServer, settings convert.Settings, examples []valueExample) {
+func checkValues(t *testing.T, server valueServer, settings colconv.Settings, examples []valueExample) {
 	t.Helper()
 	var types, definitions, tokens []string
 	for _, e := range examples {
@@ -134,7 +134,7 @@ const (
 
 func TestValuesArriveInSQLiteExactlyOrAreRefused(t *testing.T) {
 	t.Parallel()
-	checkValues(t, sqliteValues(t), convert.Settings{}, []valueExample{
+	checkValues(t, sqliteValues(t), colconv.Settings{}, []valueExample{
 		{"integer", `"1.5"`, fromCell, `1.5`},
 		{"integer", `"abc"`, nil, `'abc'`},
 		{"integer", `""`, fromCell, `NULL`},
@@ -334,8 +334,8 @@ var textExamples = []valueExample{
 
 func TestValuesArriveInPostgresExactlyOrAreRefused(t *testing.T) {
 	t.Parallel()
-	checkValues(t, postgresValues(t), convert.Settings{}, binaryExamples)
-	checkValues(t, postgresValues(t), convert.Settings{}, slices.Concat(binaryExamples, textExamples))
+	checkValues(t, postgresValues(t), colconv.Settings{}, binaryExamples)
+	checkValues(t, postgresValues(t), colconv.Settings{}, slices.Concat(binaryExamples, textExamples))
 }
 
 var mysqlExamples = []valueExample{
@@ -392,7 +392,7 @@ var mysqlExamples = []valueExample{
 
 func TestValuesArriveInMySQLExactlyOrAreRefused(t *testing.T) {
 	t.Parallel()
-	checkValues(t, mysqlValues(t, &harness.MySQL(t).MySQLAccess), convert.Settings{}, slices.Concat(mysqlExamples, []valueExample{
+	checkValues(t, mysqlValues(t, &harness.MySQL(t).MySQLAccess), colconv.Settings{}, slices.Concat(mysqlExamples, []valueExample{
 		{"json", `{"a":["1.00000000000000000001",1.00000000000000000001]}`, nil, inexact},
 		{"date", `"0000-00-00"`, fromDate, "refused: NO_ZERO_DATE"},
 	}))
@@ -400,7 +400,7 @@ func TestValuesArriveInMySQLExactlyOrAreRefused(t *testing.T) {
 
 func TestValuesArriveInMariaDBExactlyOrAreRefused(t *testing.T) {
 	t.Parallel()
-	checkValues(t, mysqlValues(t, &harness.MariaDB(t).MySQLAccess), convert.Settings{}, slices.Concat(mysqlExamples, []valueExample{
+	checkValues(t, mysqlValues(t, &harness.MariaDB(t).MySQLAccess), colconv.Settings{}, slices.Concat(mysqlExamples, []valueExample{
 		{"json", `[1.00000000000000000001]`, nil, `[1.00000000000000000001]`},
 		{"date", `"0000-00-00"`, fromDate, `0000-00-00`},
 		{"datetime", `"2024-00-10 12:00:00"`, nil, `2024-00-10 12:00:00`},
@@ -410,7 +410,7 @@ func TestValuesArriveInMariaDBExactlyOrAreRefused(t *testing.T) {
 
 func TestSettingsAllowRoundingAndNameTheSpellingOfBytes(t *testing.T) {
 	t.Parallel()
-	settings := convert.Settings{OnInexact: "round", Bytes: "hex"}
+	settings := colconv.Settings{OnInexact: "round", Bytes: "hex"}
 	server := postgresValues(t)
 	server.url += map[bool]string{true: "&", false: "?"}[strings.Contains(server.url, "?")] + "datestyle=ISO,DMY"
 	checkValues(t, server, settings, []valueExample{
@@ -516,7 +516,7 @@ func TestMoneyArrivesInADatabaseWithADecimalComma(t *testing.T) {
 		return column + "::" + strings.Replace(typ, "money", "numeric", 1) + "::text"
 	}
 
-	checkValues(t, server, convert.Settings{}, []valueExample{
+	checkValues(t, server, colconv.Settings{}, []valueExample{
 		{"money", `10.50`, nil, `10.50`},
 		{"money", `"-1234.5"`, fromCell, `-1234.50`},
 		{"money", `"1.234,5"`, fromGerman, `1234.50`},

@@ -16,10 +16,10 @@ import (
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/connectors/internal/handlers"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/memory"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/flow/memshare"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -93,7 +93,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 	endpoint.Log = claim.Log
 	q := &clients{
 		source: s, log: claim.Log, arrived: make(chan *arrival, s.config.QueueCapacity),
-		bodies: listen.BodyReader{Budget: claim.Budget.For(memory.BodiesOf(claim.Route)), Limit: claim.Spec.MaxRecordBytes},
+		bodies: listen.BodyReader{Budget: claim.Budget.For(memshare.BodiesOf(claim.Route)), Limit: claim.Spec.MaxRecordBytes},
 		life:   wait.NewLifetime(),
 	}
 	var err error

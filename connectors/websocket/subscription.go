@@ -11,8 +11,8 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // keptBytes is the size of the largest buffer that is used for another message.

@@ -20,8 +20,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/internal/undivided"
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/route"
 )
 

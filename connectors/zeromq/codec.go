@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/delivery"
 	"github.com/mqbridge/mqb/connectors/destination"
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
 	"github.com/mqbridge/mqb/route"

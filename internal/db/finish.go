@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // ErrNoProgram means that this machine lacks a program that a Preparer runs.

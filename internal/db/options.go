@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 var (
@@ -54,7 +54,7 @@ type Options struct {
 	Advice remedy.Sync
 	// Selection is for a source, and Values for a target.
 	Selection Selection
-	Values    convert.Settings
+	Values    colconv.Settings
 	// SetsIdentity lets a source alter a table so that the log has its updates and deletes.
 	SetsIdentity bool
 	Choices      Choices

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,7 +24,7 @@ func IsUnchanged(value []byte) bool { return len(value) == 1 && &value[0] == &un
 // Converter carries the values of rows to the columns of another table, exactly or not at all. It is
 // not safe for concurrent use. A result is valid until the next call.
 type Converter struct {
-	convert.Converter
+	colconv.Converter
 	Choices Choices
 
 	onSubstitute func(table Name, column, change string)
@@ -32,8 +32,8 @@ type Converter struct {
 }
 
 // NewConverter returns a converter for a target of a system.
-func NewConverter(target message.System, settings convert.Settings) *Converter {
-	return &Converter{Converter: convert.Converter{Settings: settings, Target: target}}
+func NewConverter(target message.System, settings colconv.Settings) *Converter {
+	return &Converter{Converter: colconv.Converter{Settings: settings, Target: target}}
 }
 
 // NewConverter returns the converter of a sync's target.
@@ -44,14 +44,14 @@ func (o Options) NewConverter(target message.System) *Converter {
 }
 
 // Value returns a value of a row in the type of its own column.
-func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value, error) {
+func (c *Converter) Value(from *Table, column int, value []byte) (colconv.Value, error) {
 	described := &from.Columns[column].Column
 	if value == nil {
 		return c.Read(nil, described)
 	}
 
 	if from.Columns[column].Unit != "" {
-		return convert.Value{}, CheckUnit(from, column, "")
+		return colconv.Value{}, CheckUnit(from, column, "")
 	}
 
 	if from.Spell != nil {
@@ -60,7 +60,7 @@ func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value,
 	}
 
 	if described.Type == message.TypeJSON && string(bytes.TrimSpace(value)) == "null" {
-		return convert.JSONNull(described), nil
+		return colconv.JSONNull(described), nil
 	}
 
 	read, err := c.Read(value, described)
@@ -68,7 +68,7 @@ func (c *Converter) Value(from *Table, column int, value []byte) (convert.Value,
 }
 
 // ValueFor returns a value of a row in the type of a target's column.
-func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.Column) (convert.Value, error) {
+func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.Column) (colconv.Value, error) {
 	read, err := c.Value(from, column, value)
 	if err != nil {
 		return read, err
@@ -78,14 +78,14 @@ func (c *Converter) ValueFor(from *Table, column int, value []byte, to *message.
 }
 
 // FitValue gives a result of Value the type of a target's column.
-func (c *Converter) FitValue(from *Table, column int, value convert.Value, to *message.Column) (convert.Value, error) {
+func (c *Converter) FitValue(from *Table, column int, value colconv.Value, to *message.Column) (colconv.Value, error) {
 	if value.Type == message.TypeEnum && to.Type == message.TypeEnum && len(value.Text) == 0 && from.System == message.SystemMySQL && c.Target == from.System {
 		return value, nil // each enum of MySQL holds this invalid value
 	}
 
 	value, err := c.Substitute(from, column, value, to)
 	if err != nil {
-		return convert.Value{}, err
+		return colconv.Value{}, err
 	}
 
 	fitted, err := c.Fit(value, to)

@@ -3,7 +3,7 @@ package db
 import (
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -29,7 +29,7 @@ func hasDay(typ message.Type) bool {
 
 // Substitute applies the Choices to a result of Value. It changes only values that the target's column would refuse, so rows
 // from before a choice stay right. It never changes a key, since two rows could become one.
-func (c *Converter) Substitute(from *Table, column int, value convert.Value, to *message.Column) (convert.Value, error) {
+func (c *Converter) Substitute(from *Table, column int, value colconv.Value, to *message.Column) (colconv.Value, error) {
 	switch {
 	case from.System != message.SystemMySQL || c.Target == message.SystemMySQL || c.Target == message.SystemSQLite:
 	case hasDay(value.Type) && hasDay(to.Type) && value.IsZeroDate():
@@ -41,7 +41,7 @@ func (c *Converter) Substitute(from *Table, column int, value convert.Value, to 
 	return value, nil
 }
 
-func (c *Converter) substituteDate(from *Table, column int, value convert.Value, to *message.Column) (convert.Value, error) {
+func (c *Converter) substituteDate(from *Table, column int, value colconv.Value, to *message.Column) (colconv.Value, error) {
 	var remedy string
 	switch {
 	case slices.Contains(from.Key, column):
@@ -52,13 +52,13 @@ func (c *Converter) substituteDate(from *Table, column int, value convert.Value,
 		remedy = AllowNullRemedy
 	default:
 		c.report(from, column, "dates such as 0000-00-00 become NULL")
-		return convert.Value{From: value.From}, nil
+		return colconv.Value{From: value.From}, nil
 	}
 
 	return value, RefuseValue(from, column, "has the value "+string(value.Text)+", which is not a day of the calendar", remedy)
 }
 
-func (c *Converter) substituteNUL(from *Table, column int, value convert.Value, to *message.Column) (convert.Value, error) {
+func (c *Converter) substituteNUL(from *Table, column int, value colconv.Value, to *message.Column) (colconv.Value, error) {
 	const reason = "has the character NUL, which PostgreSQL can't store"
 	switch {
 	case slices.Contains(from.Key, column):

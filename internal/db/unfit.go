@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
 
 // A remedy that advises a change in the source ends with fixSourceRemedy. See TableToChange.
@@ -29,14 +29,14 @@ func RefuseValue(from *Table, column int, reason, remedy string) error {
 	return &valueError{from, fmt.Sprintf("%v: column %s of %s %s", ErrValue, from.Columns[column].Name, from.Name, reason), remedy}
 }
 
-// WrapUnfit turns an error of package convert into an ErrValue, without the remedies that only routes have. It returns nil for nil.
+// WrapUnfit turns an error of package colconv into an ErrValue, without the remedies that only routes have. It returns nil for nil.
 func WrapUnfit(from *Table, column int, err error) error {
 	if err == nil {
 		return nil
 	}
 
 	reason, remedy := err.Error(), unfitRemedy
-	if refusal, ok := errors.AsType[*convert.RefusalError](err); ok {
+	if refusal, ok := errors.AsType[*colconv.RefusalError](err); ok {
 		if reason = strings.Replace(reason, refusal.Error(), refusal.Reason, 1); refusal.IsInexact {
 			remedy = inexactRemedy
 		}

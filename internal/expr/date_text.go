@@ -12,7 +12,7 @@ import (
 
 	"github.com/ncruces/go-strftime"
 
-	"github.com/mqbridge/mqb/internal/timetext"
+	"github.com/mqbridge/mqb/internal/text/timetext"
 )
 
 var errNoDate = errors.New("needs a date such as 2024-02-29 or 2024-02-29T10:00:00Z")

@@ -10,7 +10,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/mqbridge/mqb/internal/timetext"
+	"github.com/mqbridge/mqb/internal/text/timetext"
 )
 
 // moment is the result of d("2024-02-29"). A date that cannot be parsed gives an

@@ -11,9 +11,9 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -40,7 +40,7 @@ type Filter struct {
 	reads    Origin
 	literals comparedLiterals
 	outcomes func() outcomesFunc
-	guards   func() (match, miss removal.Guard)
+	guards   func() (match, miss deleteguard.Guard)
 }
 
 // CompileFilter compiles an expression.
@@ -70,7 +70,7 @@ func CompileFilter(expression string) (*Filter, error) {
 	return &Filter{
 		eval: eval, payload: c.usesPayload(), varies: varies(root), fields: c.fields, warning: c.warning,
 		reads: reads, literals: literals, outcomes: sync.OnceValue(func() outcomesFunc { return compileOutcomes(expression, c.numeric) }),
-		guards: sync.OnceValues(func() (_, _ removal.Guard) { return compileGuards(expression) }),
+		guards: sync.OnceValues(func() (_, _ deleteguard.Guard) { return compileGuards(expression) }),
 	}, nil
 }
 

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/text/cases"
 	"golang.org/x/text/language"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // function is a function or an operator of expressions. It returns an error for

@@ -7,20 +7,20 @@ import (
 
 	"github.com/expr-lang/expr/ast"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // GuardsOf returns the tests for equality and null that a message passes if it matches a filter, and if it doesn't.
-func GuardsOf(f *Filter) (match, miss removal.Guard) { return f.guards() }
+func GuardsOf(f *Filter) (match, miss deleteguard.Guard) { return f.guards() }
 
 // compileGuards parses a valid filter again, because the compiler rewrites trees.
-func compileGuards(filter string) (match, miss removal.Guard) {
+func compileGuards(filter string) (match, miss deleteguard.Guard) {
 	root, _ := (&expressionParser{source: filter}).parseAll()
 
 	// A message also misses if a part of the expression fails, and the other parts may then have any result.
 	if n, ok := root.(*ast.BinaryNode); readsRow(root) && (!ok || n.Operator == "and" || n.Operator == "or") {
-		return guardOf(root, true), removal.Guard{IsLoose: true}
+		return guardOf(root, true), deleteguard.Guard{IsLoose: true}
 	}
 
 	return guardOf(root, true), guardOf(root, false)
@@ -31,9 +31,9 @@ func readsRow(n ast.Node) bool {
 	return reads.Fields != nil || reads.ReadsAll || reads.Varies
 }
 
-func guardOf(node ast.Node, result bool) removal.Guard {
+func guardOf(node ast.Node, result bool) deleteguard.Guard {
 	if !readsRow(node) {
-		return removal.Guard{}
+		return deleteguard.Guard{}
 	}
 
 	switch n := node.(type) {
@@ -48,7 +48,7 @@ func guardOf(node ast.Node, result bool) removal.Guard {
 	return guardOfValues(node, false, &ast.BoolNode{Value: result})
 }
 
-func guardOfBinary(n *ast.BinaryNode, result bool) removal.Guard {
+func guardOfBinary(n *ast.BinaryNode, result bool) deleteguard.Guard {
 	switch n.Operator {
 	case "and", "or":
 		left, right := guardOf(n.Left, result), guardOf(n.Right, result)
@@ -70,27 +70,27 @@ func guardOfBinary(n *ast.BinaryNode, result bool) removal.Guard {
 		}
 	}
 
-	return removal.Guard{IsLoose: true}
+	return deleteguard.Guard{IsLoose: true}
 }
 
-func guardOfValues(n ast.Node, isNegated bool, values ...ast.Node) removal.Guard {
+func guardOfValues(n ast.Node, isNegated bool, values ...ast.Node) deleteguard.Guard {
 	field, ok := fieldOf(n)
-	if !ok || len(field.path) != 1 || len(values) == 0 || len(values) > removal.MaxValues {
-		return removal.Guard{IsLoose: true}
+	if !ok || len(field.path) != 1 || len(values) == 0 || len(values) > deleteguard.MaxValues {
+		return deleteguard.Guard{IsLoose: true}
 	}
 
-	test := removal.Test{Field: field.path[0].name, IsNegated: isNegated}
+	test := deleteguard.Test{Field: field.path[0].name, IsNegated: isNegated}
 	for _, value := range values {
 		if _, isNull := value.(*ast.NilNode); isNull {
 			test.HasNull = true
 		} else if text := exactLiteral(value); text != "" {
 			test.Values = append(test.Values, text)
 		} else {
-			return removal.Guard{IsLoose: true}
+			return deleteguard.Guard{IsLoose: true}
 		}
 	}
 
-	return removal.Guard{Tests: []removal.Test{test}}
+	return deleteguard.Guard{Tests: []deleteguard.Test{test}}
 }
 
 // exactLiteral returns a string, an integer or a boolean as JSON, and "" for other nodes.
@@ -109,7 +109,7 @@ func exactLiteral(n ast.Node) string {
 	return ""
 }
 
-// FieldAfter implements removal.FieldKeeper. It knows {…}, and merge([$root, {…}]).
+// FieldAfter implements deleteguard.FieldKeeper. It knows {…}, and merge([$root, {…}]).
 func (x *Expression) FieldAfter(name string) (after string, ok bool) {
 	root, _ := (&expressionParser{source: x.source, mayAssign: true}).parseAll()
 	call, isCall := root.(*ast.CallNode)
@@ -132,7 +132,7 @@ func (x *Expression) FieldAfter(name string) (after string, ok bool) {
 	return name, isName && first.Value == "$env" && !slices.ContainsFunc(objects[1:], maySet)
 }
 
-// FieldAfter implements removal.FieldKeeper. Of several copies, it prefers the one with the same name.
+// FieldAfter implements deleteguard.FieldKeeper. Of several copies, it prefers the one with the same name.
 func (l Lineage) FieldAfter(name string) (after string, ok bool) {
 	for _, field := range l.Copies {
 		if field.From == name && after != name {

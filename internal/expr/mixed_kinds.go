@@ -8,7 +8,7 @@ import (
 
 	"github.com/shopspring/decimal"
 
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // mixWarning tells the user, once, that an expression has tested whether a text such as "10" equals a number. It

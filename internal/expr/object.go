@@ -3,7 +3,7 @@ package expr
 import (
 	"encoding/json"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // objectValue is a JSON object in a program. It keeps the order of its fields, which keys(),

@@ -6,9 +6,9 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // fieldPath leads to a value in a JSON payload. An empty path is the whole payload.

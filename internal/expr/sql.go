@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/file"
 
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // MaxLength bounds the text of an expression, and maxNesting its depth,

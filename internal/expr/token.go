@@ -16,9 +16,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/unicode15"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/unicode15"
 	"github.com/mqbridge/mqb/message"
 )
 

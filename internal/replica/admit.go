@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // The pause between two checks of the refused tables doubles each time, within these bounds.

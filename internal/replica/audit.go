@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Audit is what a run offers to its Sync.Auditor, which uses it from one goroutine at a time.

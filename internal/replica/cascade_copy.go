@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 const changedCascades = "the foreign keys that cascade into it have changed"

@@ -9,9 +9,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -122,7 +122,7 @@ func (p *cascadePlanner) newColumnReader(ctx context.Context, step *cascadeStep,
 		return nil, err
 	}
 
-	r := &columnReader{converter: db.NewConverter(step.to.version().System, convert.Settings{OnInexact: "fail"})}
+	r := &columnReader{converter: db.NewConverter(step.to.version().System, colconv.Settings{OnInexact: "fail"})}
 	if r.source, err = narrow(step.to.version(), names); err != nil {
 		return nil, err
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // FindSlot returns the name of the sync's slot, which no other sync has. It is "" if the target has no such sync.

@@ -6,8 +6,8 @@ import (
 	"crypto/rand"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // SchemaError means that a sync was not ended, because the schemas would differ.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/message"
 )
 

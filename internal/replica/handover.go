@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/remedy"
 )
 
 // handover describes the sync as it is now, and finds the Finisher of its systems.

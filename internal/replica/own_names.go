@@ -5,7 +5,7 @@ import (
 	"regexp"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // workTable matches the tables that stand in for one of the user's for a while. Servers name them in their errors.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // A sync owns the tables in its state, except those that are gone. Two syncs share no lock. So each commits its claim

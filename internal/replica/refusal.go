@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // explainRefusal decides what follows if the target refuses a change. A table that was just altered may have lacked

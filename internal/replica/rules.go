@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica/rules"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 const changedRules = "its filters, its masks or the key of their hash have changed"

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 func (s *Sync) errHasFilters() error {

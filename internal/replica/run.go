@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/panics"
 )
 
 var (

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // ErrStillWritten means that the source got changes while the sync was being finished.

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // seed is the first state of the way back, which is an ordinary sync whose tables are published already. The source gets

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // Try lets the target try the definitions of the tables that the sync has yet to create or alter, and counts those that

@@ -37,9 +37,9 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/timeline"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/lease/internal/timeline"
 	"github.com/mqbridge/mqb/lease/kv"
 )
 

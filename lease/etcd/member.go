@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/mqbridge/mqb/internal/timeline"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/lease/internal/timeline"
 )
 
 // member is the connection to one server. Each has its own client, because a client with several

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/timeline"
+	"github.com/mqbridge/mqb/lease/internal/timeline"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

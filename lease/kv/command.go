@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -100,7 +100,7 @@ func CheckCommand(b []byte) error {
 		return nil
 	}
 
-	return version.Check("an entry of the coordinator's log", int(b[0]), commandVersion)
+	return stateformat.Check("an entry of the coordinator's log", int(b[0]), commandVersion)
 }
 
 // DecodeCommand decodes a command. The result does not refer to b.

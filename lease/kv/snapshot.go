@@ -13,7 +13,7 @@ import (
 
 	iradix "github.com/hashicorp/go-immutable-radix/v2"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -130,7 +130,7 @@ func CheckSnapshot(r io.Reader) error {
 		return fmt.Errorf("it begins with %q", magic)
 	}
 
-	return version.Check("the snapshot of the coordinator", int(magic[last]), int(snapshotMagic[last]))
+	return stateformat.Check("the snapshot of the coordinator", int(magic[last]), int(snapshotMagic[last]))
 }
 
 func readSnapshot(in *checksumReader) (*Store, error) {

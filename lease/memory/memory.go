@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/timeline"
 	"github.com/mqbridge/mqb/lease"
+	"github.com/mqbridge/mqb/lease/internal/timeline"
 	"github.com/mqbridge/mqb/lease/kv"
 )
 

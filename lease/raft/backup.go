@@ -10,7 +10,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 	"github.com/mqbridge/mqb/lease/kv"
 )
 

@@ -13,7 +13,7 @@ import (
 	hraft "github.com/hashicorp/raft"
 
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // storage keeps the library's log, term and vote on disk.

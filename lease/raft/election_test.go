@@ -9,8 +9,8 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/testkit"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 // newPatientCluster starts members whose timeouts never end during a test, so only an early election can

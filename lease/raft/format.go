@@ -6,7 +6,7 @@ import (
 
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 	"github.com/mqbridge/mqb/lease/kv"
 )
 
@@ -52,4 +52,4 @@ func checkSnapshot(snapshots hraft.SnapshotStore, id string) error {
 	return kv.CheckSnapshot(content)
 }
 
-func isTooNew(err error) bool { return errors.As(err, new(*version.TooNewError)) }
+func isTooNew(err error) bool { return errors.As(err, new(*stateformat.TooNewError)) }

@@ -12,7 +12,7 @@ import (
 	"github.com/cenkalti/backoff/v6"
 	hraft "github.com/hashicorp/raft"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 const (
@@ -27,5 +27,5 @@ func checkFormat(ctx context.Context, store Store) error {
 		return fmt.Errorf("load the state: another program wrote the key %s (delete it)", formatKey)
 	}
 
-	return version.Check("the state of the middleware", stored, format)
+	return stateformat.Check("the state of the middleware", stored, format)
 }

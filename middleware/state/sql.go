@@ -21,9 +21,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/sqlconns"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 )
 
 const (
@@ -124,7 +123,7 @@ func openMySQL(ctx context.Context, rawURL string, opt Options) (Store, error) {
 
 // sharing lets the store take its connections from those of the node.
 func (o Options) sharing() pool.Options {
-	return pool.Options{Servers: sqlconns.Of(o.Scope), Credentials: pool.Credentials("", o.Access)}
+	return pool.Options{Servers: pool.OfNode(o.Scope), Credentials: pool.Credentials("", o.Access)}
 }
 
 func openSQLite(ctx context.Context, rawURL string, opt Options) (Store, error) {

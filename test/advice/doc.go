@@ -1,4 +1,4 @@
-// Package advice follows the advice of internal/remedy as an operator would. Each trial has four steps:
+// Package advice follows the advice of internal/failure/remedy as an operator would. Each trial has four steps:
 //
 //  1. It causes the trouble with the real programs and servers.
 //  2. take finds the commands and the cost in what mqb says.

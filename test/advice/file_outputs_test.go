@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 

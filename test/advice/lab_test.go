@@ -48,7 +48,7 @@ func newCluster(t *testing.T) *lab {
 
 func remedyFiles(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("../../internal/remedy/*.go")
+	files, err := filepath.Glob("../../internal/failure/remedy/*.go")
 	fleettest.Must(t, err)
 	return files
 }

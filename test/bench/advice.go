@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/test/fleet"
 	"github.com/mqbridge/mqb/test/harness"
 )

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // apiClient keeps no connection, since nodes are killed between two requests.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // field is a field of the records that all routes get, with its type in PostgreSQL and its values in JSON.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/unicode15"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/text/unicode15"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -51,11 +51,11 @@ func (s *site) results() fixture {
 
 func decompress(t *testing.T, name string, data []byte) []byte {
 	t.Helper()
-	if codec.OfPath(name) == codec.None {
+	if compress.OfPath(name) == compress.None {
 		return data
 	}
 
-	reader, err := codec.NewReader(codec.OfPath(name), bytes.NewReader(data), 64<<20)
+	reader, err := compress.NewReader(compress.OfPath(name), bytes.NewReader(data), 64<<20)
 	must(t, err)
 	defer reader.Close()
 

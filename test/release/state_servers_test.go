@@ -29,7 +29,7 @@ import (
 
 	kafkastore "github.com/mqbridge/mqb/checkpoint/kafka"
 	kafkadial "github.com/mqbridge/mqb/internal/dial/kafka"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/lease/etcd"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"

@@ -23,7 +23,7 @@ const notAdvice = "//advice:none "
 
 func TestCostlyAdviceIsInPackageRemedy(t *testing.T) {
 	for _, file := range readImports(t) {
-		if file.isTest || file.pkg == "internal/remedy" {
+		if file.isTest || file.pkg == "internal/failure/remedy" {
 			continue
 		}
 
@@ -33,7 +33,7 @@ func TestCostlyAdviceIsInPackageRemedy(t *testing.T) {
 		}
 
 		for _, found := range findCostlyAdvice(t, file.path, source) {
-			t.Errorf("%s: move this advice to internal/remedy, and give it a trial in test/advice; if it is no advice, write %sREASON above it", found, notAdvice)
+			t.Errorf("%s: move this advice to internal/failure/remedy, and give it a trial in test/advice; if it is no advice, write %sREASON above it", found, notAdvice)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func joinLiterals(node ast.Node) string {
 }
 
 func TestEachTroubleHasATrial(t *testing.T) {
-	troubles := findAll(t, "internal/remedy/*.go", `(?m)^func ([A-Z]\w*)[([]`)
+	troubles := findAll(t, "internal/failure/remedy/*.go", `(?m)^func ([A-Z]\w*)[([]`)
 	tried := findAll(t, "test/advice/*_test.go", `\btake\(t, remedy\.(\w+),`)
 	for _, trouble := range troubles {
 		if !strings.HasPrefix(trouble, "Test") && !strings.HasPrefix(trouble, "Fuzz") && !slices.Contains(tried, trouble) {

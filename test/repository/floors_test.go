@@ -13,17 +13,17 @@ import (
 
 // floors lists the packages from the ground up (docs/design/overview.md, layout). A package imports only packages of its
 // own floor or a lower one. Packages under internal/ are listed by the name after it. A name includes the
-// packages inside it, unless a higher floor lists them.
+// packages inside it, unless they are listed themselves.
 var floors = [][]string{
-	{"access", "auth", "bottleneck", "cause", "cgroup", "codec", "codestep", "cpu", "cron", "durable", "fieldpath", "heap", "hook", "idle", "jsontext", "kafkatopic", "limit", "lists", "logging", "partcount", "rewind", "scope", "sharing", "spare", "staleread", "testkit", "timeline", "timetext", "unicode15", "version", "wait", "wording"},
-	{"combine", "fault", "growth", "joined", "memory", "message", "panics", "recordname", "throttle"},
-	{"breaker", "copycheck", "displaced", "expr", "mirrorloop", "remedy", "removal", "route", "sqllex", "steppath"},
-	{"convert", "dial", "reads", "routecheck", "urltemplate"},
-	{"db", "sqlconns"},
+	{"failure/cause", "flow/bottleneck", "flow/idle", "flow/partcount", "flow/resources", "hook", "kafka/kafkatopic", "lib", "resume/staleread", "security", "step/codestep", "step/sparecpu", "testkit", "text"},
+	{"failure", "flow", "lib/combine", "message", "step/growth", "step/joined"},
+	{"expr", "failure/remedy", "flow/breaker", "kafka", "route", "rows", "step/steppath", "text/sqllex"},
+	{"dial", "rows/colconv", "text/urltemplate"},
+	{"db"},
 	{"lease"},
-	{"checkpoint", "outage"},
-	{"db/*/capture", "db/*/target", "db/dbtest", "db/mysqlpg", "db/sqltarget", "recordmove", "restored", "seekfrom"},
-	{"crypt", "folders", "replica", "tracing", "typed"},
+	{"checkpoint", "flow/outage", "resume"},
+	{"db/*/capture"},
+	{"replica", "security/crypt", "tracing", "typed"},
 	{"connectors", "middleware"},
 	{"actors"},
 	{"cluster"},
@@ -46,13 +46,18 @@ func isInside(pkg string, patterns ...string) bool {
 }
 
 func floorOf(pkg string) int {
-	for i, names := range slices.Backward(floors) {
-		if isInside(strings.TrimPrefix(pkg, "internal/"), names...) {
-			return i
-		}
+	pkg = strings.TrimPrefix(pkg, "internal/")
+	lists := func(pattern string) bool {
+		matches, _ := path.Match(pattern, pkg)
+		return matches
 	}
 
-	return -1
+	floor := slices.IndexFunc(floors, func(names []string) bool { return slices.ContainsFunc(names, lists) })
+	if floor < 0 && strings.Contains(pkg, "/") {
+		return floorOf(path.Dir(pkg))
+	}
+
+	return floor
 }
 
 // goFile is a file of the product, or of its packages' tests.

@@ -39,7 +39,7 @@ var otherInterfaces = []string{
 // isEngine reports whether a package handles the connectors of others.
 func isEngine(pkg string) bool {
 	return slices.Contains([]string{".", "connectors", "route"}, pkg) || isInside(pkg,
-		"actors", "cluster", "cmd", "daemon", "middleware", "internal/db/loop", "internal/steppath", "internal/throttle", "connectors/changes", "connectors/delivery",
+		"actors", "cluster", "cmd", "daemon", "middleware", "internal/db/loop", "internal/step/steppath", "internal/flow/throttle", "connectors/changes", "connectors/delivery",
 		"connectors/internal/fileconfig", "connectors/letter", "connectors/parts", "connectors/reader", "connectors/sequence", "connectors/tx")
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/events"
-	"github.com/mqbridge/mqb/internal/cpu"
+	"github.com/mqbridge/mqb/internal/flow/resources"
 )
 
 // measureCPU invents a usage that changes every few seconds while there are faults, so that the load moves partitions
 // in the middle of them.
-func (p *process) measureCPU() cpu.Usage {
-	usage := cpu.Usage{Capacity: 1, Routes: map[string]float64{}}
+func (p *process) measureCPU() resources.Usage {
+	usage := resources.Usage{Capacity: 1, Routes: map[string]float64{}}
 	p.mu.Lock()
 	node := p.actors
 	p.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/outage"
+	"github.com/mqbridge/mqb/internal/flow/outage"
 )
 
 // trial is one event in a cluster without other faults. The seed picks it, and draws its details.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/db/dbtest"
+	"github.com/mqbridge/mqb/internal/replica/dbtest"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/db/dbtest"
+	"github.com/mqbridge/mqb/internal/replica/dbtest"
 )
 
 // syncJudge sees each state of a sync's target.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/db/dbtest"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/replica/dbtest"
 )
 
 // TestSyncs runs the engine between two databases in memory, through migrations, kills, freezes and lost

@@ -15,10 +15,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/auth"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/security/access"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // Access has the credentials of a client and the CA for the server's certificate. The zero

@@ -17,8 +17,8 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/internal/slowcall"
-	"github.com/mqbridge/mqb/internal/auth"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // DefaultServer is the default address of a node.

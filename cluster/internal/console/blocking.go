@@ -2,7 +2,7 @@ package console
 
 import (
 	"github.com/mqbridge/mqb/cluster/dlq"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 type blockingPage struct {

@@ -14,7 +14,7 @@ import (
 	"net/http"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // maxFormBytes limits a form (invariant 8). A browser may send three bytes for each one of a payload.

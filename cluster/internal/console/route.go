@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/bottleneck"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
 	"github.com/mqbridge/mqb/lease"
 )
 

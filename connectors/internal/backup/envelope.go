@@ -19,7 +19,7 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
 	"github.com/mqbridge/mqb/route"

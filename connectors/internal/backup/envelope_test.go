@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/message/envelope"
 )

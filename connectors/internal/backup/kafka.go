@@ -7,8 +7,8 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors/faithful"
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/kafkatopic"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/kafka/kafkatopic"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

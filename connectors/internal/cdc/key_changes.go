@@ -7,8 +7,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -43,7 +43,7 @@ func newKeyChanges(claim connectors.Claim, options Options) KeyChanges {
 	if options.SplitsKeyChanges {
 		k.warning = partialWarning
 	} else if slices.ContainsFunc(claim.Spec.Outputs(), claim.Spec.SendsMovedKeys) {
-		k.warning = removal.MovedKeyWarning
+		k.warning = deleteguard.MovedKeyWarning
 	}
 
 	return k

@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/steppath"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -36,7 +36,7 @@ func NewOldRows(spec *route.Spec) *OldRows {
 
 	for _, step := range steppath.Middlewares(spec) {
 		o.hasEdits = o.hasEdits || step.Capabilities().Edits
-		if sender, ok := step.Config.(removal.OldRowSender); ok && sender.SendsOldRows() {
+		if sender, ok := step.Config.(deleteguard.OldRowSender); ok && sender.SendsOldRows() {
 			o.sender = step.Type
 		}
 	}

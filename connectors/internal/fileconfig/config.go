@@ -10,8 +10,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -115,7 +115,7 @@ func (c *Config) Remarks(side route.Side) []string {
 		return []string{"read_from_tail has no effect with mode: consume (use mode: subscribe)"}
 	}
 
-	ext := codec.ContentExtension(c.Encryption.TrimExtension(c.Path))
+	ext := compress.ContentExtension(c.Encryption.TrimExtension(c.Path))
 	if side == route.Output && c.IsCSV() && c.CSV.Separator == "," && ext == ".tsv" {
 		return []string{c.Path + " gets commas, not tabs (set csv.separator: tab)"}
 	}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/internal/typed/container"
 )
 
@@ -22,7 +22,7 @@ func (c *Config) CheckExtension(path string) error {
 		return fmt.Errorf("%s is named like a file with another format than %s (set format: %s)", path, c.Format, named)
 	}
 
-	if ext := codec.ContentExtension(path); slices.Contains(unsupported, ext) {
+	if ext := compress.ContentExtension(path); slices.Contains(unsupported, ext) {
 		return fmt.Errorf("%s files are not supported yet (use .parquet or .avro; or .csv or .jsonl, also with .gz, .zst or .lz4)", ext)
 	}
 
@@ -31,14 +31,14 @@ func (c *Config) CheckExtension(path string) error {
 
 // HasJSONExtension reports whether the name of a file says that it is JSON or JSON lines.
 func HasJSONExtension(path string) bool {
-	return slices.Contains([]string{".json", ".jsonl", ".ndjson"}, codec.ContentExtension(path))
+	return slices.Contains([]string{".json", ".jsonl", ".ndjson"}, compress.ContentExtension(path))
 }
 
 // CompressionOf returns the compression of a file, such as gzip for the encrypted a.csv.gz.enc.
-func (c *Config) CompressionOf(name string) (codec.Codec, error) {
+func (c *Config) CompressionOf(name string) (compress.Codec, error) {
 	if c.IsTyped() { // the key is about the inside of such a file
-		return codec.OfPath(c.Encryption.TrimExtension(name)), nil
+		return compress.OfPath(c.Encryption.TrimExtension(name)), nil
 	}
 
-	return codec.Of(c.Compression, c.Encryption.TrimExtension(name))
+	return compress.Of(c.Compression, c.Encryption.TrimExtension(name))
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/folders"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -28,7 +28,7 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 	refuse := func(field, what, hint string) *route.ConfigError {
 		return &route.ConfigError{Field: "file." + field, Msg: "cannot hold dead letters: " + what, Hint: hint}
 	}
-	compression, _ := codec.Of(c.Compression, c.Path) // Validate refuses an unknown one
+	compression, _ := compress.Of(c.Compression, c.Path) // Validate refuses an unknown one
 	switch out, ok := output.(*Config); {
 	case c.NameBy == "source_position":
 		return refuse("name_by", "parts are named after all records of a range", "leave name_by out")
@@ -36,7 +36,7 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 		return refuse("format", "a letter keeps a payload that fits no schema", "use format: json, and a name such as rejected.jsonl")
 	case c.Encryption != nil:
 		return refuse("encryption", "several writers cannot share an encrypted file", "use object_store with encryption, or the middleware encryption on the dlq")
-	case compression != codec.None:
+	case compression != compress.None:
 		return refuse("compression", "several writers cannot share a compressed file", "leave compression out, and .gz, .zst and .lz4")
 	case c.IsCSV() && !c.CSV.Header && len(c.CSV.Columns) == 0:
 		return refuse("csv.header", "several writers cannot agree on the columns without a header", "set csv.columns")

@@ -8,9 +8,9 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
+	"github.com/mqbridge/mqb/connectors/internal/folders"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/folders"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 )
 
 // PathSampler is the config of an output of another type that may write to the disk.

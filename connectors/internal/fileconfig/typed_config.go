@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/route"
 )
@@ -37,7 +37,7 @@ func (c *Config) validateTyped(side route.Side) (errs []error) {
 	case side == route.Input && (c.Mode == "subscribe" || c.Mode == "group_subscribe"):
 		errs = append(errs, fmt.Errorf("mode: %s is for logs of text (use consume with format: %s)", c.Mode, c.Format))
 	case side == route.Input:
-	case outer != codec.None:
+	case outer != compress.None:
 		errs = append(errs, fmt.Errorf("path: format: %s is compressed inside the file (remove %s, and set compression)", c.Format, outer.Extension()))
 	case c.Encryption != nil && c.NameBy != "source_position":
 		errs = append(errs, fmt.Errorf("encryption: with format: %s, only parts can be encrypted (set name_by: source_position; in a copy, end DST with /)", c.Format))

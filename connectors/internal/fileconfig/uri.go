@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/route"
 )

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/mqbridge/mqb/connectors/listen"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // Supervise returns a handler whose panic ends the run of ctx. net/http alone would only close the connection,

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 func TestAPanicEndsTheRunAndConfirmsNothing(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -69,9 +69,9 @@ func TestALargeRecordDoesNotLeaveItsBufferToTheReader(t *testing.T) {
 	t.Parallel()
 	text := "a\n" + strings.Repeat("x", 6<<20) + "\n" + strings.Repeat("small\n", 200_000)
 	for _, format := range []string{"raw", "normal", "csv"} {
-		for _, c := range []codec.Codec{codec.None, codec.Zstd} {
+		for _, c := range []compress.Codec{compress.None, compress.Zstd} {
 			stored := text
-			if c != codec.None {
+			if c != compress.None {
 				stored = string(pack(t, c, text))
 			}
 

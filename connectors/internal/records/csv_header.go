@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 )
 
 // maxHead bounds the text before the first record, in addition to max_record_bytes.
@@ -57,7 +57,7 @@ func (c *csvRecords) readLayout(ctx context.Context, final bool) (layout format.
 		}
 
 		n += more
-		layout, err = c.input.Config.ContentFormat().ReadCSVLayout(head[:n], final && ended, codec.ContentExtension(c.plainPath()))
+		layout, err = c.input.Config.ContentFormat().ReadCSVLayout(head[:n], final && ended, compress.ContentExtension(c.plainPath()))
 		switch {
 		case errors.Is(err, format.ErrHeaderEncoding):
 			return layout, nil, c.headerError(layout.Start, c.encodingError(), "")

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -93,7 +93,7 @@ func (r *Reader) doubtPoints(wasDelivered bool) {
 
 // withAmbiguousPoint returns the table for files in which the check has found decimal commas.
 func (s *Input) withAmbiguousPoint(listFields []string) *message.Table {
-	return &message.Table{Rest: convert.WithAmbiguousPoint(*s.table.Rest, listFields)}
+	return &message.Table{Rest: colconv.WithAmbiguousPoint(*s.table.Rest, listFields)}
 }
 
 // surveyDecimals reads the file from its beginning with a second reader. Faults of the content are left to the first.

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -74,11 +74,11 @@ func (c *columnMarks) classify(cell []byte) marks {
 
 	whole, fraction, hasComma := bytes.Cut(cell, []byte(","))
 	switch {
-	case convert.MayGroupThousands(cell, '.'):
+	case colconv.MayGroupThousands(cell, '.'):
 		return ambiguousPoint
 	case !hasComma && bytes.Count(cell, []byte(".")) == 1:
 		return decimalPoint
-	case !hasComma, c.separator != ';' && convert.MayGroupThousands(cell, ','):
+	case !hasComma, c.separator != ';' && colconv.MayGroupThousands(cell, ','):
 		return 0
 	case bytes.ContainsAny(fraction, "., "):
 		return otherComma
@@ -139,7 +139,7 @@ func hasAmbiguousPoint(text []byte) bool {
 
 		if text[end] == '"' || text[end] == ' ' {
 			before := bytes.TrimRight(text[:at], "0123456789+- ")
-			if bytes.HasSuffix(before, []byte(`:"`)) && convert.MayGroupThousands(bytes.TrimSpace(text[len(before):end]), '.') {
+			if bytes.HasSuffix(before, []byte(`:"`)) && colconv.MayGroupThousands(bytes.TrimSpace(text[len(before):end]), '.') {
 				return true
 			}
 		}

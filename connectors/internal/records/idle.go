@@ -1,6 +1,6 @@
 package records
 
-import "github.com/mqbridge/mqb/internal/idle"
+import "github.com/mqbridge/mqb/internal/flow/idle"
 
 var (
 	_ idle.Reader = (*Reader)(nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -56,7 +56,7 @@ func NewInput(cfg *fileconfig.Config, site connectors.Site) (*Input, error) {
 // BytesAfter returns how many bytes of a file follow a position, or -1 if only a reader can tell.
 func (s *Input) BytesAfter(name string, at Position) int64 {
 	compression, err := s.Config.CompressionOf(name)
-	if err != nil || s.IsPipe || (compression != codec.None || s.keys != nil) && at.Offset > 0 {
+	if err != nil || s.IsPipe || (compression != compress.None || s.keys != nil) && at.Offset > 0 {
 		return -1
 	}
 

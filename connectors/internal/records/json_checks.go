@@ -10,9 +10,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/backup"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // checkJSONStart looks at the first block of a text that is read in lines. If a file named .json
@@ -26,7 +26,7 @@ func (l *lineRecords) checkJSONStart(head []byte, whole bool) error {
 		l.filtersBlank = l.filtersBlank || l.input.Config.HasBlankLines() && l.input.Spec.HasOnlyTypedOutputs()
 	}
 
-	name, extension := l.input.Config.ContentFormat().Name(), codec.ContentExtension(l.plainPath())
+	name, extension := l.input.Config.ContentFormat().Name(), compress.ContentExtension(l.plainPath())
 	isJSON := extension == ".json" && name != format.Raw
 	isJSONLines := fileconfig.HasJSONExtension(l.plainPath()) && extension != ".json" && bytes.IndexAny(bytes.TrimSpace(head), "[{") == 0
 	doubt := format.CheckJSONStart(head, isJSON && name == format.Auto || isJSONLines, whole)
@@ -79,7 +79,7 @@ func isObjectOfColumns(payload []byte) bool {
 // valueLine returns the line of the file for an offset in its JSON values. It returns 0 for pipes, and
 // for compressed or encrypted files.
 func (r *Reader) valueLine(offset int64) int64 {
-	if compression, _ := r.input.Config.CompressionOf(r.file.Name()); r.isPipe || r.input.keys != nil || compression != codec.None {
+	if compression, _ := r.input.Config.CompressionOf(r.file.Name()); r.isPipe || r.input.keys != nil || compression != compress.None {
 		return 0
 	}
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -23,9 +23,9 @@ func TestRecordsOfAnySizeArriveBesideARouteThatHasFilledTheBudget(t *testing.T) 
 	}
 
 	for _, format := range []string{"raw", "normal", "csv"} {
-		for _, packing := range []codec.Codec{codec.None, codec.Zstd} {
+		for _, packing := range []compress.Codec{compress.None, compress.Zstd} {
 			stored := strings.Join(want, "\n") + "\n"
-			if packing != codec.None {
+			if packing != compress.None {
 				stored = string(pack(t, packing, stored))
 			}
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // objectWindow is how far a reader can go back or skip without another request. Readers go back to the

@@ -15,9 +15,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -448,7 +448,7 @@ func (r *Reader) completeBatch(b *message.Batch, from Position) (*message.Batch,
 		r.logAssumption("the last row looks like totals, but is read as a record (remove it, or add a filter)")
 	}
 
-	if end.AtEnd && end.Record == 1 && b.Len() == 1 && codec.ContentExtension(r.plainPath()) == ".json" && isObjectOfColumns(b.Payload(0)) {
+	if end.AtEnd && end.Record == 1 && b.Len() == 1 && compress.ContentExtension(r.plainPath()) == ".json" && isObjectOfColumns(b.Payload(0)) {
 		r.logAssumption(`the file looks like the columns of a table, but is read as one record (in pandas, use to_json(orient="records", lines=True, date_format="iso"))`)
 	}
 

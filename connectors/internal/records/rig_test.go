@@ -12,7 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -87,9 +87,9 @@ func drain(t testing.TB, rd *Reader) (payloads []string, at message.Position, er
 	}
 }
 
-func pack(t testing.TB, c codec.Codec, members ...string) []byte {
+func pack(t testing.TB, c compress.Codec, members ...string) []byte {
 	t.Helper()
-	p, err := codec.NewPacker(c)
+	p, err := compress.NewPacker(c)
 	must(t, err)
 	defer p.Close()
 

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 )
 
 // Client sends statements to one server. It is safe for concurrent use.

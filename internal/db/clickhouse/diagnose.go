@@ -3,7 +3,7 @@ package clickhouse
 import (
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 var causes = map[int]cause.Cause{

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // Safeguards are settings without which a user's profile could lose rows in silence.

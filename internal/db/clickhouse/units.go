@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -82,7 +82,7 @@ type Checker struct {
 // Result is what a Checker has found.
 type Result struct {
 	Warning string
-	Capture removal.Capture
+	Capture deleteguard.Capture
 	// keepsRows means that a mirror would have deleted some.
 	keepsRows bool
 }
@@ -142,7 +142,7 @@ func (c Checker) findLoop(ctx context.Context, output Output) (Finding, error) {
 }
 
 func (c Checker) judge(found Finding, getsRemovals bool) (Result, error) {
-	result := Result{Capture: removal.Capture{Schema: found.Table.Schema, Table: found.Table.Table, IsCaptured: found.IsFound(), IsSameServer: found.IsSameServer}}
+	result := Result{Capture: deleteguard.Capture{Schema: found.Table.Schema, Table: found.Table.Table, IsCaptured: found.IsFound(), IsSameServer: found.IsSameServer}}
 	switch {
 	case !found.IsFound():
 		return result, nil

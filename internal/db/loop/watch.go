@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 )
 
 // Watcher is an Output that learns its tables from the records.
@@ -19,7 +19,7 @@ type Watch struct{ checker atomic.Pointer[Checker] }
 
 // CheckTable checks the output of one table, logs a warning, and sets the Capture in limits. The caller must not
 // hold a connection.
-func (w *Watch) CheckTable(ctx context.Context, table Output, limits *removal.Output, log *slog.Logger) error {
+func (w *Watch) CheckTable(ctx context.Context, table Output, limits *deleteguard.Output, log *slog.Logger) error {
 	checker := w.checker.Load()
 	if checker == nil {
 		return nil // the input captures no tables

@@ -9,7 +9,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // causes has the kind of each error number, and what the message quotes.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/rdsiam"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // useIAM gives each new connection a fresh token, if the URL asks for that. It returns nil otherwise. The server

@@ -24,8 +24,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/rdsiam"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Options configures connections.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/internal/testkit"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/cenkalti/backoff/v6"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // lockName returns the name of the lock that identifies a session. The name is random,

@@ -19,9 +19,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/bottleneck"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/bottleneck"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // DefaultMax is the bound of a server for which no client sets one.

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/pool"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // fakeServer counts its connections.

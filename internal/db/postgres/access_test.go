@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

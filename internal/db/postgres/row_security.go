@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // IsProtectedSQL holds if row security guards rows of the table c. It may be that of a partition, or of a table from which c inherits.

@@ -10,7 +10,7 @@ import (
 	"github.com/cenkalti/backoff/v6"
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Querier is a connection or a pool.

@@ -6,8 +6,8 @@ import (
 	"regexp"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // unreadSlotsSQL leaves out the slots that a standby gets from its primary, and those of a sync that is copying.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 func FuzzRowsArriveAsTheyWereWritten(f *testing.F) {

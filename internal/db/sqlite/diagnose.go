@@ -3,7 +3,7 @@ package sqlite
 import (
 	lib "modernc.org/sqlite/lib"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // Diagnose recognizes the errors of SQLite. It has no code for a missing table.

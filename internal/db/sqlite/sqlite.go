@@ -17,7 +17,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Options configures connections.

@@ -9,8 +9,8 @@ import (
 
 	lib "modernc.org/sqlite/lib"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 func TestURLs(t *testing.T) {

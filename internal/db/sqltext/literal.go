@@ -6,8 +6,8 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -15,7 +15,7 @@ import (
 const FromJSONString = " ->> '$')"
 
 // AppendLiteral appends a value that was converted for a column.
-func (d Dialect) AppendLiteral(dst []byte, value convert.Value, to *message.Column) []byte {
+func (d Dialect) AppendLiteral(dst []byte, value colconv.Value, to *message.Column) []byte {
 	if value.IsNull() {
 		return append(dst, "NULL"...)
 	}

@@ -7,7 +7,7 @@ package sqltext
 import (
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // Dialect is the SQL of a system.

@@ -3,8 +3,8 @@ package awsclient_test
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 func TestTheIdentityOfANodeIsOnlyForAWS(t *testing.T) {

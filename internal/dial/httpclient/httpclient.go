@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Settings are what a route says about a service.

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/net/http/httpproxy"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // proxies returns the proxy of a URL. It is nil until UseProxy. Like the variables, it belongs to the process.

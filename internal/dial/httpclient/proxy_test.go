@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/internal/testkit"
 )
 

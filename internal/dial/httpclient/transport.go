@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Peer is the kind of server that a transport talks to. It decides when a proxy is used.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 var causes = []cause.Rule{

@@ -13,8 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Config names a cluster and says how to log in.

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/oauth"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // OAuth has the settings of OAUTHBEARER, other than a fixed token.

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/tlsconfig"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 const plainModule = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required "

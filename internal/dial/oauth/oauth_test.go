@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/dial/oauth"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 const token = `{"access_token":"t","expires_in":3600}`

@@ -11,8 +11,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/feature/rds/auth"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Parameter is the parameter of a database's URL that selects such a login. Its value is the region.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // maxRedirections ends the loop between two cluster nodes that name each other as the owner of a slot.

@@ -1,6 +1,6 @@
 package redis
 
-import "github.com/mqbridge/mqb/internal/cause"
+import "github.com/mqbridge/mqb/internal/failure/cause"
 
 var causes = map[string]cause.Cause{
 	"WRONGPASS":   {Kind: cause.Password},

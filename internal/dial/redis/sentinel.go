@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // The library's own Sentinel client needs ROLE on the primary, and SUBSCRIBE on the Sentinels. Restricted

@@ -20,9 +20,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Config is a parsed URL:

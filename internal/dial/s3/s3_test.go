@@ -13,8 +13,8 @@ import (
 	api "github.com/aws/aws-sdk-go-v2/service/s3"
 	"go.uber.org/goleak"
 
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -18,7 +18,7 @@ import (
 	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
 
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Config is the block in a route's configuration. The zero value means no TLS, unless

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // pace says how long a server pauses: before each piece that it reads, before it answers, and before each

@@ -4,7 +4,7 @@ package actorhook
 import (
 	"reflect"
 
-	"github.com/mqbridge/mqb/internal/scope"
+	"github.com/mqbridge/mqb/internal/lib/scope"
 )
 
 // Hook is empty in a release.

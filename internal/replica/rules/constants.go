@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -39,12 +39,12 @@ func (r *Rule) castConstant(ctx context.Context, source db.Caster, column *db.Co
 	}
 
 	// This refuses what a server would cut or round.
-	converter := convert.Converter{Target: system}
+	converter := colconv.Converter{Target: system}
 	if strings.HasPrefix(text, `\x`) {
 		converter.Bytes = "hex"
 	}
 
-	fitted, unfit := converter.Fit(convert.Untyped([]byte(text)), &column.Column)
+	fitted, unfit := converter.Fit(colconv.Untyped([]byte(text)), &column.Column)
 	if unfit != nil {
 		return nil
 	}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +20,7 @@ var ErrIncomplete = errors.New("the change lacks a value that a filter reads")
 type Editor struct {
 	*Binding
 	hasher    *hasher
-	converter convert.Converter
+	converter colconv.Converter
 
 	// These are reused for each row.
 	batch   message.Batch

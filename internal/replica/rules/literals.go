@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -62,7 +62,7 @@ func checkLiteral(column *message.Column, operator string, literal any) (fits bo
 	case message.TypeEnum:
 		return isText && (len(column.Labels) == 0 || slices.Contains(column.Labels, text)), "Write one of its labels, in quotes and in the same case."
 	case message.TypeUUID:
-		_, isUUID := convert.ParseUUID([]byte(text))
+		_, isUUID := colconv.ParseUUID([]byte(text))
 		return isUUID && text == strings.ToLower(text), "Write the UUID in lower case, with its hyphens."
 	case message.TypeBytes:
 		return hexBytes.MatchString(text), `Write bytes as "\x01ff".`

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/message"
 )

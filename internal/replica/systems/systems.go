@@ -15,23 +15,23 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
-	clickhousetarget "github.com/mqbridge/mqb/internal/db/clickhouse/target"
-	mongocapture "github.com/mqbridge/mqb/internal/db/mongodb/capture"
-	mongotarget "github.com/mqbridge/mqb/internal/db/mongodb/target"
 	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
-	mysqltarget "github.com/mqbridge/mqb/internal/db/mysql/target"
-	"github.com/mqbridge/mqb/internal/db/mysqlpg"
 	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
-	pgtarget "github.com/mqbridge/mqb/internal/db/postgres/target"
-	sqlitetarget "github.com/mqbridge/mqb/internal/db/sqlite/target"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/mysqlpg"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	mongocapture "github.com/mqbridge/mqb/internal/replica/source/mongosource"
+	"github.com/mqbridge/mqb/internal/replica/target/clickhousetarget"
+	"github.com/mqbridge/mqb/internal/replica/target/mongotarget"
+	"github.com/mqbridge/mqb/internal/replica/target/mysqltarget"
+	"github.com/mqbridge/mqb/internal/replica/target/pgtarget"
+	"github.com/mqbridge/mqb/internal/replica/target/sqlitetarget"
 	"github.com/mqbridge/mqb/internal/replica/verify"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -102,7 +102,7 @@ type Config struct {
 	replica.Settings
 	SourceURL, TargetURL string
 	SourceTLS, TargetTLS *tls.Config
-	Values               convert.Settings
+	Values               colconv.Settings
 	SetsIdentity         bool
 	Access               *access.Rules
 	Log                  *slog.Logger

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/relay"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 const (
@@ -33,7 +33,7 @@ type Auditor struct {
 	// Sync needs a Source of its own. A lookup that waits for a lock would block a shared connection.
 	Sync   *replica.Sync
 	Every  time.Duration
-	Values convert.Settings
+	Values colconv.Settings
 }
 
 // Run audits until ctx ends. It logs its errors, and tries again.

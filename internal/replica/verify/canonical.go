@@ -10,9 +10,9 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -34,14 +34,14 @@ func newRule(from, to *db.Table, column int) rule {
 // It allocates nothing once its buffers have grown.
 type canonicalizer struct {
 	// converter is not the one of the whole value, whose text it would overwrite.
-	converter     convert.Converter
+	converter     colconv.Converter
 	elements      *canonicalizer
 	text, printed []byte
 	members       []member
 }
 
 // append takes a value that was read from a column of the target, or fitted to it.
-func (c *canonicalizer) append(dst []byte, value convert.Value, to *message.Column, isSameType bool) []byte {
+func (c *canonicalizer) append(dst []byte, value colconv.Value, to *message.Column, isSameType bool) []byte {
 	if value.IsNull() {
 		return append(dst, tagNull)
 	}
@@ -72,7 +72,7 @@ func (c *canonicalizer) append(dst []byte, value convert.Value, to *message.Colu
 			text = bytes.TrimSuffix(bytes.TrimRight(text, "0"), []byte("."))
 		}
 	case message.TypeUUID:
-		if id, ok := convert.ParseUUID(text); ok {
+		if id, ok := colconv.ParseUUID(text); ok {
 			return append(dst, id[:]...)
 		}
 	case message.TypeText:
@@ -153,7 +153,7 @@ func appendFloat(dst, text []byte, bits int, isSameType bool) []byte {
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(number))
 }
 
-func (c *canonicalizer) appendMoment(dst []byte, value convert.Value, to *message.Column) []byte {
+func (c *canonicalizer) appendMoment(dst []byte, value colconv.Value, to *message.Column) []byte {
 	if value.Type == message.TypeText { // SQLite gets the text as it is, and the target's side has parsed it
 		c.text = jsontext.AppendString(c.text[:0], value.Text)
 		if read, err := c.converter.Read(c.text, to); err == nil {
@@ -175,7 +175,7 @@ func (c *canonicalizer) appendMoment(dst []byte, value convert.Value, to *messag
 
 func (c *canonicalizer) appendArray(dst, array []byte, from, to *message.Column) []byte {
 	if c.elements == nil {
-		c.elements = &canonicalizer{converter: convert.Converter{Settings: c.converter.Settings, Target: c.converter.Target}}
+		c.elements = &canonicalizer{converter: colconv.Converter{Settings: c.converter.Settings, Target: c.converter.Target}}
 	}
 
 	dst = append(dst, '[')

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
 
 // keyID is the hash of a canonical key, which is the same on both sides. It is long enough to stand for the key.
@@ -27,7 +27,7 @@ type side struct {
 }
 
 // newSides takes two tables with the same columns and key.
-func newSides(from, to *db.Table, settings convert.Settings) (source, target *side) {
+func newSides(from, to *db.Table, settings colconv.Settings) (source, target *side) {
 	key := slices.Clone(from.Key)
 	var others []int
 	var rules []rule

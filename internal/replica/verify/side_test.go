@@ -3,8 +3,8 @@ package verify
 import (
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -21,7 +21,7 @@ func TestTheFirstPassAllocatesNothingForARow(t *testing.T) {
 
 	to := *from
 	to.System = message.SystemMySQL
-	source, target := newSides(from, &to, convert.Settings{})
+	source, target := newSides(from, &to, colconv.Settings{})
 	ofSource, ofTarget := make([]bucket, 1), make([]bucket, 1)
 	allocations := testing.AllocsPerRun(100, func() {
 		source.addTo(ofSource, row)

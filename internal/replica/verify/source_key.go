@@ -5,16 +5,16 @@ import (
 	"encoding/hex"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
 // translateKeys gives the source's form to the keys that only the target has shown. A scan can miss a row that is
 // being updated, so the source must be asked for each of them.
 func (c *comparison) translateKeys(suspects []*suspect) {
-	converter := db.NewConverter(c.From.System, convert.Settings{OnInexact: "fail"})
+	converter := db.NewConverter(c.From.System, colconv.Settings{OnInexact: "fail"})
 	for _, s := range suspects {
 		if s.source.key != nil || !c.hasKey() {
 			continue

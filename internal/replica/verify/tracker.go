@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wait"
 )
 
 const (

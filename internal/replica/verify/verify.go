@@ -15,13 +15,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/relay"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/rules"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
 
 // The defaults of Options.
@@ -42,7 +42,7 @@ type Options struct {
 	// Repairs makes the rows that differ equal to those of the source.
 	Repairs bool
 	// Values are those of the sync. If it rounds, a rounded value is no difference.
-	Values convert.Settings
+	Values colconv.Settings
 	// Listed is how many differences of a table the report names.
 	Listed int
 	// Patience is how long the position of the sync may stand still before the sync counts as stopped.

@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/internal/typed/spill"
 )
 
@@ -47,7 +47,7 @@ func newDecompressor(name string, limit int) (d *decompressor, err error) {
 	case codecDeflate:
 		d.flate = flate.NewReader(&d.input)
 	case codecZstd:
-		window := min(max(limit, minZstdWindow), codec.MaxWindow)
+		window := min(max(limit, minZstdWindow), compress.MaxWindow)
 		d.zstd, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(uint64(window)))
 	default:
 		err = fmt.Errorf("the Avro file has the unsupported compression %.40q (write it with deflate, snappy, zstandard or bzip2)", name)
@@ -158,7 +158,7 @@ func newCompressor(name string) (string, compressFunc, error) {
 	case codecSnappy:
 		return codecSnappy, encodeSnappy, nil
 	case "zstd", codecZstd:
-		return codecZstd, codec.NewCompressor(codec.Zstd).Convert, nil
+		return codecZstd, compress.NewCompressor(compress.Zstd).Convert, nil
 	case "", "gzip", codecDeflate: // the only one that all readers must know
 		writer, err := flate.NewWriter(nil, flate.BestSpeed)
 

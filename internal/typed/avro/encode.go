@@ -9,8 +9,8 @@ import (
 	"math/big"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/internal/typed/spell"
@@ -211,7 +211,7 @@ func (e *encoder) appendScalar(dst []byte, n *node, value fields.Value) ([]byte,
 	}
 
 	dst = appendConverted(dst, n, converted)
-	if n.kind == kindBytes && n.column.Native == convert.LittleEndianBits && value.From != nil && value.From.Type == message.TypeBits {
+	if n.kind == kindBytes && n.column.Native == colconv.LittleEndianBits && value.From != nil && value.From.Type == message.TypeBits {
 		slices.Reverse(dst[len(dst)-len(converted.Bytes):])
 	}
 

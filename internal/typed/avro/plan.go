@@ -3,7 +3,7 @@ package avro
 import (
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 	"github.com/mqbridge/mqb/message"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/message"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/message"
@@ -95,7 +95,7 @@ func (n *node) applyLogicalType(source object) error {
 	}
 
 	if n.connect.Name == connect.NameBits && n.base == kindBytes {
-		n.column.Native = convert.LittleEndianBits
+		n.column.Native = colconv.LittleEndianBits
 	}
 
 	for _, key := range [...]string{"logicalType", "connect.name", "sqlType", "spark.sql.catalyst.type"} {

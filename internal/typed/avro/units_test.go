@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
@@ -39,7 +39,7 @@ func TestColumnsGetWhatAnAnnotationMeans(t *testing.T) {
 		{connectNamed("bytes", connect.NameBits), "\x04\x01\x02", `"AQI="`, message.Column{Type: message.TypeBits, Size: 10, Padded: true}, "1000000001"},
 		{connectNamed("bytes", connect.NameBits), "\x02\x01", `"AQ=="`, message.Column{Type: message.TypeBits}, ""},
 	} {
-		schema, converter := mustParse(t, test.schema), convert.Converter{Target: message.SystemPostgres}
+		schema, converter := mustParse(t, test.schema), colconv.Converter{Target: message.SystemPostgres}
 		payload := decodeNoted(t, schema.NewCodec(), test.data).Payload(0)
 		if got, err := converter.Convert(payload, &schema.root.column, &test.to); string(payload) != test.json || string(got.Text) != test.want {
 			t.Errorf("%s: %s became %s, %v", test.schema, payload, got.Text, err)

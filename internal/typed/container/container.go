@@ -10,7 +10,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
 	"github.com/mqbridge/mqb/internal/typed/parquetread"
@@ -36,7 +36,7 @@ func (f Format) Title() string { return strings.ToUpper(string(f[:1])) + string(
 
 // OfPath returns the format that an extension names, or "".
 func OfPath(path string) Format {
-	if f := Format(strings.TrimPrefix(codec.ContentExtension(path), ".")); f == Parquet || f == Avro {
+	if f := Format(strings.TrimPrefix(compress.ContentExtension(path), ".")); f == Parquet || f == Avro {
 		return f
 	}
 

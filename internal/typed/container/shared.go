@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/scope"
+	"github.com/mqbridge/mqb/internal/lib/scope"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )

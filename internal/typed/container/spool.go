@@ -10,7 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
@@ -66,11 +66,11 @@ func (v Value) Part(text []byte) Value {
 type Reader struct {
 	// IsQuiet avoids making errors that nobody will read, while an encoder tries the branches of a union.
 	IsQuiet bool
-	// IsTolerant allows what convert.Converter.FitField allows.
+	// IsTolerant allows what colconv.Converter.FitField allows.
 	IsTolerant bool
 
 	converter  scalar.Converter
-	general    convert.Converter
+	general    colconv.Converter
 	row        message.Row
 	root       message.Column // only its address counts
 	members    []Value        // of all open objects
@@ -106,7 +106,7 @@ func (r *Reader) Begin(payload []byte, row message.Row) (Value, error) {
 }
 
 // Rounded has the values that a tolerant reader has rounded.
-func (r *Reader) Rounded() *convert.RoundedFields { return r.converter.Rounded() }
+func (r *Reader) Rounded() *colconv.RoundedFields { return r.converter.Rounded() }
 
 // SetTolerance implements typed.Tolerant for an encoder.
 func (r *Reader) SetTolerance(tolerance typed.Tolerance) {

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/internal/typed/spell"
 	"github.com/mqbridge/mqb/message"

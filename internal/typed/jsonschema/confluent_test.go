@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/codectest"
 	"github.com/mqbridge/mqb/message"
 )
@@ -107,7 +107,7 @@ func TestConnectTypesKeepTheirMeaning(t *testing.T) {
 			t.Errorf("got %s, %v", got, columns[1].Unit)
 		}
 
-		if got, err := new(convert.Converter).Convert([]byte(`"BNI="`), &columns[2], &message.Column{Type: message.TypeBytes}); string(got.Text) != "\x04\xd2" {
+		if got, err := new(colconv.Converter).Convert([]byte(`"BNI="`), &columns[2], &message.Column{Type: message.TypeBytes}); string(got.Text) != "\x04\xd2" {
 			t.Errorf("a binary column gets %q, %v", got.Text, err)
 		}
 

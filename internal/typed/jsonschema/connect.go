@@ -11,8 +11,8 @@ import (
 
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/message"
@@ -50,7 +50,7 @@ func (d *describer) applyConnect(column *message.Column, schema *library.Schema)
 	case column.Type == message.TypeInt && unit != message.Unit{}:
 		column.Unit, column.Native, d.hasUnits = unit, schema.Title, true
 	case column.Type == message.TypeText && schema.Title == "" && d.keyword(schema, keywordType) == connect.Bytes:
-		column.Native = convert.Base64Text
+		column.Native = colconv.Base64Text
 	}
 }
 

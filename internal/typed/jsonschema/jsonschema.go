@@ -11,8 +11,8 @@ import (
 	library "github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/message"
 )

@@ -3,8 +3,8 @@ package parquetread
 import (
 	"fmt"
 
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/internal/typed/spill"
-	"github.com/mqbridge/mqb/internal/wording"
 )
 
 // budget counts the memory whose size the file decides. It is asked before each allocation.

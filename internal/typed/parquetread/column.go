@@ -3,7 +3,7 @@ package parquetread
 import (
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // levels place an entry of a column in its record. The repetition says which list it continues, or is 0 for

@@ -8,7 +8,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/tidwall/gjson"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/sparkcalendar"
 	"github.com/mqbridge/mqb/internal/typed/spell"
 	"github.com/mqbridge/mqb/message"

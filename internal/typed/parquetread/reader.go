@@ -16,9 +16,9 @@ import (
 	"io/fs"
 	"math/bits"
 
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/spill"
-	"github.com/mqbridge/mqb/internal/wording"
 	"github.com/mqbridge/mqb/message"
 )
 

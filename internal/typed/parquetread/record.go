@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/internal/typed"
-	"github.com/mqbridge/mqb/internal/wording"
 )
 
 var errNullKey = errors.New("is null, but it is the key of a map")

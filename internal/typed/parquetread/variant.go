@@ -3,7 +3,7 @@ package parquetread
 import (
 	"github.com/parquet-go/parquet-go/format"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -13,7 +13,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )

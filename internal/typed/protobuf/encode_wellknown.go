@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/spell"
 	"github.com/mqbridge/mqb/message"

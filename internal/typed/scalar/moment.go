@@ -3,7 +3,7 @@ package scalar
 import (
 	"math"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +20,7 @@ type Moment struct {
 }
 
 // MomentOf returns false for infinity, and for a day that the calendar lacks.
-func MomentOf(value convert.Value) (Moment, bool) {
+func MomentOf(value colconv.Value) (Moment, bool) {
 	parts, isFinite := value.Moment()
 	at, isDay := parts.Time()
 

@@ -1,6 +1,6 @@
 // Package scalar converts a value of a JSON payload to the binary value of a column, exactly or not at all.
 //
-// The rules are those of internal/convert. As there, errors continue a sentence that begins with the
+// The rules are those of internal/rows/colconv. As there, errors continue a sentence that begins with the
 // name of the field.
 package scalar
 
@@ -8,8 +8,8 @@ import (
 	"bytes"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -27,12 +27,12 @@ type Value struct {
 
 // Converter allocates nothing once its buffers have grown. It is not safe for concurrent use.
 type Converter struct {
-	convert.Settings
+	colconv.Settings
 	// HoldsInfinity stores infinite dates and timestamps as the greatest number or its negative, as
 	// DuckDB does. Otherwise they don't fit.
 	HoldsInfinity bool
 
-	general convert.Converter
+	general colconv.Converter
 	buffer  []byte
 }
 
@@ -43,9 +43,9 @@ func (c *Converter) Convert(raw []byte, from, to *message.Column) (Value, error)
 }
 
 // Rounded has the values that ConvertField has rounded.
-func (c *Converter) Rounded() *convert.RoundedFields { return &c.general.Rounded }
+func (c *Converter) Rounded() *colconv.RoundedFields { return &c.general.Rounded }
 
-// ConvertField is Convert with the tolerance of convert.Converter.FitField, unless the name is "".
+// ConvertField is Convert with the tolerance of colconv.Converter.FitField, unless the name is "".
 func (c *Converter) ConvertField(raw []byte, from, to *message.Column, name string) (Value, error) {
 	if len(raw) == 0 || raw[0] == 'n' {
 		return Value{IsNull: true}, nil
@@ -121,24 +121,24 @@ func (c *Converter) convertGeneral(raw []byte, from, to *message.Column, name st
 
 	value, ok := c.toBinary(fitted, raw, to)
 	if !ok {
-		return Value{}, convert.Unfit(read, to)
+		return Value{}, colconv.Unfit(read, to)
 	}
 
 	return value, nil
 }
 
 // Fit returns the text from which ConvertField makes its result.
-func (c *Converter) Fit(value convert.Value, to *message.Column, name string) (convert.Value, error) {
+func (c *Converter) Fit(value colconv.Value, to *message.Column, name string) (colconv.Value, error) {
 	// The binary formats have the range of BSON: any year, NaN, and NUL in texts.
 	c.general.Settings, c.general.Target = c.Settings, message.SystemMongoDB
 	if name == "" {
 		return c.general.Fit(value, to)
 	}
 
-	return c.general.FitField(value, to, convert.Field{Name: name})
+	return c.general.FitField(value, to, colconv.Field{Name: name})
 }
 
-func (c *Converter) toBinary(fitted convert.Value, raw []byte, to *message.Column) (value Value, ok bool) {
+func (c *Converter) toBinary(fitted colconv.Value, raw []byte, to *message.Column) (value Value, ok bool) {
 	text := fitted.Text
 	switch to.Type {
 	case message.TypeJSON:
@@ -166,7 +166,7 @@ func (c *Converter) toBinary(fitted convert.Value, raw []byte, to *message.Colum
 			value.Int, ok = at.In(to)
 		}
 	case message.TypeUUID:
-		id, isUUID := convert.ParseUUID(text)
+		id, isUUID := colconv.ParseUUID(text)
 		c.buffer = append(c.buffer[:0], id[:]...)
 		value.Bytes, ok = c.buffer, isUUID
 	case message.TypeBytes:
@@ -179,7 +179,7 @@ func (c *Converter) toBinary(fitted convert.Value, raw []byte, to *message.Colum
 }
 
 // jsonText returns valid JSON. A string stays a string, unless its source can only quote JSON.
-func jsonText(fitted convert.Value, raw []byte) []byte {
+func jsonText(fitted colconv.Value, raw []byte) []byte {
 	isCell := fitted.From != nil && fitted.From.Spelling == message.SpellingCell
 	if raw[0] == '"' && (isCell || fitted.Type == message.TypeJSON) && jsontext.Valid(fitted.Text) {
 		return fitted.Text

@@ -8,7 +8,7 @@ import (
 	"encoding/hex"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // Text appends a string. If text is not UTF-8, it returns dst as it was, and false.

@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -50,7 +50,7 @@ func TestOutputsReadMomentsOfAllYears(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 1))
 	check := func(text []byte, typ message.Type, want time.Time) {
-		value, err := new(convert.Converter).Read(text, &message.Column{Type: typ})
+		value, err := new(colconv.Converter).Read(text, &message.Column{Type: typ})
 		moment, _ := value.Moment()
 		if got, _ := moment.Time(); err != nil || value.Type != typ || !got.Equal(want) {
 			t.Fatalf("%s is read as the %s %v (%v), want %v", text, value.Type, got, err, want)

@@ -5,15 +5,15 @@ import (
 	"cmp"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 )
 
 // classifier finds the shapes of single values.
 type classifier struct {
-	general convert.Converter
+	general colconv.Converter
 	scalars scalar.Converter
 	// takesCapitals makes True and TRUE booleans. Files have always had them as text, so only tables set it.
 	takesCapitals bool
@@ -184,7 +184,7 @@ func (c *classifier) localCell(raw []byte, from *message.Column) shape {
 		}
 	}
 
-	if from.Notation.AmbiguousPoint && convert.MayGroupThousands(text, '.') {
+	if from.Notation.AmbiguousPoint && colconv.MayGroupThousands(text, '.') {
 		return textShape
 	}
 

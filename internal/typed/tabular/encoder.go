@@ -6,8 +6,8 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/message"
 )
@@ -88,7 +88,7 @@ func NewEncoder(backend Backend, settings Settings, state []byte) (*Encoder, err
 	}
 
 	initial := newSchema(root, settings)
-	parser := newParser(convert.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
+	parser := newParser(colconv.Settings{Bytes: settings.Bytes, OnInexact: settings.OnInexact})
 	parser.takesCapitals = settings.isForTable
 
 	return &Encoder{

@@ -1,6 +1,6 @@
 package tabular
 
-import "github.com/mqbridge/mqb/internal/scope"
+import "github.com/mqbridge/mqb/internal/lib/scope"
 
 // Guesses has a guess for all cells of each column of an input.
 type Guesses map[string]Guess

@@ -8,8 +8,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 )
@@ -39,7 +39,7 @@ type parser struct {
 	keys     []*Value
 }
 
-func newParser(settings convert.Settings) parser {
+func newParser(settings colconv.Settings) parser {
 	return parser{given: scalar.Converter{Settings: settings, HoldsInfinity: true}, exact: scalar.Converter{HoldsInfinity: true}}
 }
 

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // A state is its version and the root field. A field is a storedField, its name, and its children.
@@ -37,7 +37,7 @@ func appendField(dst []byte, f *field) []byte {
 }
 
 func unmarshalState(state []byte) (*field, error) {
-	if err := version.Check("the schema of the output", int(state[0]), stateVersion); err != nil {
+	if err := stateformat.Check("the schema of the output", int(state[0]), stateVersion); err != nil {
 		return nil, err
 	}
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/growth"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/step/growth"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )

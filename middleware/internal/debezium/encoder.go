@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -64,7 +64,7 @@ type Encoder struct {
 	cells, oldCells      []cell
 	key, oldKey, payload []byte
 	data, digits         []byte
-	values, elements     convert.Converter
+	values, elements     colconv.Converter
 	decimals             decimals
 }
 

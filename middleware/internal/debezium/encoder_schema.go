@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 	"github.com/mqbridge/mqb/message"
 )
@@ -149,7 +149,7 @@ func unless(ok bool, err error) error {
 }
 
 // nonFiniteName returns what decimal.handling.mode=string sends for a decimal that has no digits, or "".
-func nonFiniteName(value convert.Value) string {
+func nonFiniteName(value colconv.Value) string {
 	switch {
 	case value.Type != message.TypeDecimal || value.IsFinite():
 		return ""
@@ -163,7 +163,7 @@ func nonFiniteName(value convert.Value) string {
 }
 
 // readMoney returns the decimal in a text such as -$1,234.50. The server's lc_monetary decides its form.
-func (e *Encoder) readMoney(value convert.Value) (convert.Value, error) {
+func (e *Encoder) readMoney(value colconv.Value) (colconv.Value, error) {
 	text := value.Text
 	point := bytes.LastIndexAny(text, "0123456789") - moneyScale
 	if point < 1 || text[point] != '.' && text[point] != ',' {
@@ -220,7 +220,7 @@ func (e *Encoder) appendBits(dst, digits []byte, length int) ([]byte, error) {
 		return dst, errBitLength
 	}
 
-	e.data = convert.AppendPackedBits(e.data[:0], digits)
+	e.data = colconv.AppendPackedBits(e.data[:0], digits)
 	slices.Reverse(e.data)
 	if e.row.Table.System == message.SystemPostgres {
 		return appendBase64(dst, bytes.TrimRight(e.data, "\x00")), nil
@@ -229,7 +229,7 @@ func (e *Encoder) appendBits(dst, digits []byte, length int) ([]byte, error) {
 	return appendBase64(dst, e.data), nil
 }
 
-func (e *Encoder) appendDecimal(dst []byte, value convert.Value, field *format) ([]byte, error) {
+func (e *Encoder) appendDecimal(dst []byte, value colconv.Value, field *format) ([]byte, error) {
 	if !value.IsFinite() {
 		return append(dst, null...), unless(e.options.Rounds, errNotFinite)
 	}
@@ -252,7 +252,7 @@ func (e *Encoder) appendDecimal(dst []byte, value convert.Value, field *format) 
 	return append(appendBase64(append(dst, `,"value":`...), e.data), '}'), nil
 }
 
-func (e *Encoder) appendMoment(dst []byte, value convert.Value, field *format) ([]byte, error) {
+func (e *Encoder) appendMoment(dst []byte, value colconv.Value, field *format) ([]byte, error) {
 	if text := view(value.Text); text == infinity || text == minusInfinity {
 		return appendInfinity(dst, text == minusInfinity, field), nil
 	}
@@ -322,7 +322,7 @@ const (
 	pointBytes = len(pointHead) + 8 + 8
 )
 
-func (e *Encoder) appendGeometry(dst []byte, value convert.Value, field *format) ([]byte, error) {
+func (e *Encoder) appendGeometry(dst []byte, value colconv.Value, field *format) ([]byte, error) {
 	data := value.Text
 	if value.Type != message.TypeBytes { // a point of PostgreSQL, such as (1.5,2)
 		e.data = append(append(e.data[:0], 0, 0, 0, 0), pointHead...)

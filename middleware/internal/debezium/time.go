@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/connect"
 )
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/fields"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/internal/typed/spell"
@@ -87,13 +87,13 @@ func (c *castConfig) open(w worker) connectors.Middleware {
 }
 
 // newConverter returns a converter with the range of BSON, which is the widest.
-func newConverter() convert.Converter {
-	return convert.Converter{Target: message.SystemMongoDB, ReadsAllTimes: true}
+func newConverter() colconv.Converter {
+	return colconv.Converter{Target: message.SystemMongoDB, ReadsAllTimes: true}
 }
 
 type caster struct {
 	config     *castConfig
-	converter  convert.Converter
+	converter  colconv.Converter
 	containers scalar.Converter
 	texts      textReader
 	intervals  fields.Reader
@@ -233,7 +233,7 @@ func (c *caster) appendJSON(dst []byte, m match) ([]byte, error) {
 }
 
 // appendTyped returns false for text that the converter has left for a server to read.
-func appendTyped(dst []byte, value convert.Value, to message.Type) (_ []byte, ok bool) {
+func appendTyped(dst []byte, value colconv.Value, to message.Type) (_ []byte, ok bool) {
 	if value.IsNull() {
 		return append(dst, null...), true
 	}
@@ -245,7 +245,7 @@ func appendTyped(dst []byte, value convert.Value, to message.Type) (_ []byte, ok
 		at, ok := scalar.MomentOf(value)
 		return appendMoment(dst, to, at.Seconds, at.Nanos), ok
 	case message.TypeUUID:
-		id, ok := convert.ParseUUID(value.Text)
+		id, ok := colconv.ParseUUID(value.Text)
 		return spell.UUID(dst, id), ok
 	}
 

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/timetext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/internal/text/timetext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -63,7 +63,7 @@ func (z *Zone) resolve(clock time.Time) (time.Time, error) {
 // dateReader reads the dates of one worker.
 type dateReader struct {
 	texts     textReader
-	converter convert.Converter
+	converter colconv.Converter
 }
 
 var exactInstant = &message.Column{Type: message.TypeInstant, Scale: nanoDigits}

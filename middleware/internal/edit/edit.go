@@ -13,9 +13,9 @@ import (
 	"unsafe"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/growth"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/spare"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/step/growth"
+	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
@@ -94,7 +94,7 @@ type stage struct {
 }
 
 func (s *stage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	return s.config.open(worker{stage: s, log: claim.Log, identity: claim.Identity(), isSpare: spare.IsWorker(ctx)}), nil
+	return s.config.open(worker{stage: s, log: claim.Log, identity: claim.Identity(), isSpare: sparecpu.IsWorker(ctx)}), nil
 }
 
 func (*stage) Close() error { return nil }

@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
 	"github.com/mqbridge/mqb/route"
 )
 

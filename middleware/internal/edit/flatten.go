@@ -8,7 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
@@ -57,7 +57,7 @@ func (c *flattenConfig) TraceKey(part route.KeyPart) ([]route.KeyPart, bool) {
 	return from, true
 }
 
-// FieldAfter implements removal.FieldKeeper. Only objects go, and those match no test of a filter.
+// FieldAfter implements deleteguard.FieldKeeper. Only objects go, and those match no test of a filter.
 func (*flattenConfig) FieldAfter(name string) (string, bool) { return name, true }
 
 func (c *flattenConfig) open(w worker) connectors.Middleware {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/mqbridge/mqb/internal/joined"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/step/joined"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // reach says what an operation needs of a record.

@@ -6,7 +6,7 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// This file implements removal.FieldKeeper.
+// This file implements deleteguard.FieldKeeper.
 
 func (c *FieldList) FieldAfter(name string) (string, bool) {
 	return name, !selectFields(c.Fields).touches(name)

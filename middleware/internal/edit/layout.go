@@ -3,7 +3,7 @@ package edit
 import (
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -10,8 +10,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/fieldpath"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/textparse"
@@ -133,7 +133,7 @@ func (c *parseConfig) ComputesFrom() (fields []string) {
 	return fields
 }
 
-// FieldAfter implements removal.FieldKeeper.
+// FieldAfter implements deleteguard.FieldKeeper.
 func (c *parseConfig) FieldAfter(name string) (string, bool) { return name, !c.mayChange(name) }
 
 // NeededFields implements route.FieldNeeder.

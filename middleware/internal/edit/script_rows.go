@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/internal/script"
@@ -91,7 +91,7 @@ func checkPoints(b *message.Batch, i int, result script.Message) error {
 	}
 
 	for members, _ := jsontext.NewMembers(result.Payload); members.Next(); {
-		if members.Value[0] != '"' || !convert.MayGroupThousands(members.Value[1:len(members.Value)-1], '.') {
+		if members.Value[0] != '"' || !colconv.MayGroupThousands(members.Value[1:len(members.Value)-1], '.') {
 			continue
 		}
 

@@ -8,8 +8,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/x/bsonx/bsoncore"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -191,7 +191,7 @@ func TestARouteKnowsWhatASearchNeedsAndKeeps(t *testing.T) {
 
 		config := spec.Input.Middlewares[0].Config
 		for name, want := range map[string]bool{"p": false, "$..p": false, "id": true} {
-			_, isKept := config.(removal.FieldKeeper).FieldAfter(name)
+			_, isKept := config.(deleteguard.FieldKeeper).FieldAfter(name)
 			equal(t, steps+" keeps "+name, isKept, want)
 		}
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/expr"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/scalar"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"

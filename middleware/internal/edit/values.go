@@ -7,8 +7,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/fieldpath"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
@@ -164,7 +164,7 @@ func (e *valueEditor) nameAfter(name string) (string, bool) { return name, !e.ro
 
 // textReader reads values as text.
 type textReader struct {
-	converter convert.Converter
+	converter colconv.Converter
 	buffer    []byte
 }
 

@@ -1,6 +1,6 @@
 package jsonfield
 
-import "github.com/mqbridge/mqb/internal/jsontext"
+import "github.com/mqbridge/mqb/internal/text/jsontext"
 
 // Names finds the names of object members in a table. Records of a source are
 // usually similar, so it first compares each name with the name at the same place in

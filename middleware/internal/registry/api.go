@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/oauth"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // maxSchemaBytes bounds an answer, and a schema with all that it refers to.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/dial/oauth"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 	"github.com/mqbridge/mqb/internal/typed/protobuf"
 	"github.com/mqbridge/mqb/internal/typed/wire"
 )

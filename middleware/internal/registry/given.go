@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/internal/typed/avro"
 )
 

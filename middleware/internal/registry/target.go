@@ -13,8 +13,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/mqbridge/mqb/connectors/destination"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/avro"
 	"github.com/mqbridge/mqb/internal/typed/wire"

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"github.com/mqbridge/mqb/internal/dial/oauth"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 	"github.com/mqbridge/mqb/route"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )
 

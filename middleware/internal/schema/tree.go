@@ -9,7 +9,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	validation "github.com/mqbridge/mqb/internal/typed/jsonschema"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )

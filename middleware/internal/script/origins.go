@@ -9,8 +9,8 @@ import (
 
 	"go.starlark.net/starlark"
 
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	mqb "github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 )
@@ -188,7 +188,7 @@ func (m *meter) checkCell(v starlark.Value) error {
 	}
 
 	switch text = strings.TrimSpace(text); {
-	case convert.MayGroupThousands(bytesOf(text), '.'):
+	case colconv.MayGroupThousands(bytesOf(text), '.'):
 		return fmt.Errorf(`%q is from a file with decimal commas (if its point separates thousands, convert it with .replace(".", "").replace(",", ".") first)`, text)
 	case strings.Contains(text, ",") && isNumeric(strings.NewReplacer(".", "", ",", ".").Replace(text)):
 		return fmt.Errorf(`%q is from a file with decimal commas (convert it with .replace(".", "").replace(",", ".") first)`, shorten(text, 40))

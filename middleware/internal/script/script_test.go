@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/expr"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // defaults are those of the step.

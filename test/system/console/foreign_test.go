@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )

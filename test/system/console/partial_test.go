@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )

@@ -19,8 +19,8 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"

@@ -19,7 +19,7 @@ import (
 
 	"github.com/mqbridge/mqb"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -101,7 +101,7 @@ func intoEncryptedS3(t *testing.T) sink {
 	fleettest.Must(t, err)
 
 	decrypted := readObjects(t, server, bucket, func(object []byte) []int {
-		reader, err := crypt.NewReader(keys, codec.None, bytes.NewReader(object), codec.MaxWindow)
+		reader, err := crypt.NewReader(keys, compress.None, bytes.NewReader(object), compress.MaxWindow)
 		fleettest.Must(t, err)
 		defer reader.Close()
 

@@ -105,7 +105,7 @@ var told = map[string]string{
 // wall clock has no effect.
 func TestWallClockThatJumpsDecidesNothing(t *testing.T) {
 	root := filepath.Join("..", "..", "..")
-	for _, dir := range []string{"lease", "checkpoint", "actors", "cluster", "message", "middleware", "internal/outage"} {
+	for _, dir := range []string{"lease", "checkpoint", "actors", "cluster", "message", "middleware", "internal/flow/outage"} {
 		err := filepath.WalkDir(filepath.Join(root, dir), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || entry.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

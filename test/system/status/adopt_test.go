@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/lease"
 )
 

@@ -2,8 +2,8 @@ package cli
 
 import (
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // BriefError returns the cause and the next step of an error, unless the user wants its chain. shown has the

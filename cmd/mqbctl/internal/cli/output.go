@@ -19,8 +19,8 @@ import (
 	"github.com/mattn/go-isatty"
 
 	"github.com/mqbridge/mqb/cluster/api"
-	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // CheckFormat refuses an unknown value of -o.

@@ -27,10 +27,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/file"
-	"github.com/mqbridge/mqb/internal/codestep"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/step/codestep"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -313,7 +313,7 @@ func runCopy(ctx context.Context, c *cli.App, o copyOptions) error {
 
 	j := copyJob(c, o, spec, registry, why == "")
 	moved, err := run.Execute(ctx, c, j)
-	if errors.As(err, new(*version.TooNewError)) && began {
+	if errors.As(err, new(*stateformat.TooNewError)) && began {
 		return hideRouteName(err, id) // and keep the state
 	}
 

@@ -15,10 +15,10 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/durable"
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -182,7 +182,7 @@ func (s *timedSource) Unwrap() connectors.Source { return s.Source }
 
 // Open implements connectors.Source.
 func (s *timedSource) Open(ctx context.Context, claim connectors.Claim) (connectors.Reader, error) {
-	claim.Times, claim.Start = s.times, seekfrom.OnlySince
+	claim.Times, claim.Start = s.times, resume.OnlySince
 	return s.Source.Open(ctx, claim)
 }
 

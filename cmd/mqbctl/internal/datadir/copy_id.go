@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // copyIDFormat is the version of the rules that name a copy. Ids of version 1 are copy-HASH, and
@@ -141,7 +141,7 @@ func CheckCopyFormat(ctx context.Context, root, id string) error {
 	entries, _ := os.ReadDir(filepath.Join(root, CopiesDir))
 	for _, entry := range entries {
 		what := "the id of the copy in " + filepath.Join(root, CopiesDir, entry.Name())
-		if err := version.Check(what, idFormatOf(entry.Name()), copyIDFormat); err != nil {
+		if err := stateformat.Check(what, idFormatOf(entry.Name()), copyIDFormat); err != nil {
 			return err
 		}
 	}
@@ -157,7 +157,7 @@ func CheckCopyFormat(ctx context.Context, root, id string) error {
 		_, err = cat.Get(ctx, id)
 	}
 
-	if errors.As(err, new(*version.TooNewError)) {
+	if errors.As(err, new(*stateformat.TooNewError)) {
 		return fmt.Errorf("the state of this copy in %s: %w", dir, err)
 	}
 

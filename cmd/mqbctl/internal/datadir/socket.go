@@ -13,8 +13,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/client"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/host"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // socketPath is in a folder of its own, whose mode keeps other users out from the first moment.

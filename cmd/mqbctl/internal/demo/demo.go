@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api/client"
-	"github.com/mqbridge/mqb/internal/auth"
+	"github.com/mqbridge/mqb/internal/security/auth"
 )
 
 // Options say where a demo is shown, and when it ends.

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

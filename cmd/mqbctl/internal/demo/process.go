@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api/client"
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/dlq"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // letterHeading begins the line before each payload. The payload itself is not quoted, since it may be broken JSON.

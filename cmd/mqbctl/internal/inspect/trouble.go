@@ -10,8 +10,8 @@ import (
 	"github.com/mqbridge/mqb/actors"
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // printHeadline counts the routes with trouble, as the console does.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Hazard: with thousands of partitions an answer takes longer than the interval, so the node does little else.

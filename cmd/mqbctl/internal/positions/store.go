@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 // runDirUsage describes the flag --data-dir of the commands that move positions.

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
-	"github.com/mqbridge/mqb/internal/codestep"
+	"github.com/mqbridge/mqb/internal/step/codestep"
 	"github.com/mqbridge/mqb/route"
 )
 

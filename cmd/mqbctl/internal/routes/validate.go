@@ -19,9 +19,9 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/run"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/mirrorloop"
+	"github.com/mqbridge/mqb/internal/flow/idle"
+	"github.com/mqbridge/mqb/internal/kafka/mirrorloop"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -16,10 +16,9 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
-	"github.com/mqbridge/mqb/internal/copycheck"
-	"github.com/mqbridge/mqb/internal/heap"
-	"github.com/mqbridge/mqb/internal/routecheck"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/kafka/copycheck"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -153,8 +152,8 @@ func (o *verifyOptions) verifyFile(ctx context.Context, c *cli.App, args []strin
 		return api.CopyReport{}, err
 	}
 
-	heap.Limit(int64(memory))
-	check := routecheck.Check{IsBackupOnly: o.request.BackupOnly, Options: copycheck.Options{
+	resources.LimitHeap(int64(memory))
+	check := copycheck.RouteCheck{IsBackupOnly: o.request.BackupOnly, Options: copycheck.Options{
 		IsQuick: o.request.Quick, HasMoved: o.request.Moved, Patience: o.request.Patience, Memory: int64(memory),
 	}}
 	env := connectors.Env{Node: localNode, Budget: message.NewBudget(int64(memory))}
@@ -166,7 +165,7 @@ func (o *verifyOptions) verifyFile(ctx context.Context, c *cli.App, args []strin
 	}
 
 	report, err := check.Run(ctx, spec)
-	if errors.Is(err, routecheck.ErrRefused) {
+	if errors.Is(err, copycheck.ErrRefused) {
 		err = &api.Error{Message: err.Error(), Code: api.CodeRefused}
 	}
 

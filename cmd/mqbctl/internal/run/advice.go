@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 // adviceWriter rewrites the commands in messages, which are written for a cluster. Each message must be one Write.

@@ -9,8 +9,8 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/datadir"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/version"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
 )
 
 // applyRoutes stores the routes of the file in the embedded coordinator. Routes of other files
@@ -23,7 +23,7 @@ func (l *LocalRun) applyRoutes(ctx context.Context, cat *catalog.Catalog, list [
 			forgetting, cancel := context.WithTimeout(ctx, datadir.ForgetTimeout)
 			err := cat.RemoveCheckpoints(forgetting, e.Spec.Name)
 			cancel()
-			if errors.As(err, new(*version.TooNewError)) {
+			if errors.As(err, new(*stateformat.TooNewError)) {
 				return err
 			}
 

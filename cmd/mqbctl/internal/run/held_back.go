@@ -2,8 +2,8 @@ package run
 
 import (
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 // heldBackBy names what slows the runs down, or returns "". A service comes before a limiter.

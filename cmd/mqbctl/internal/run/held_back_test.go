@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/throttle"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/flow/throttle"
 )
 
 func TestProgressNamesAServiceBeforeALimiter(t *testing.T) {

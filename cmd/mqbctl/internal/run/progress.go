@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 	"github.com/mqbridge/mqb/route"
 )
 

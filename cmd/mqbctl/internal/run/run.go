@@ -26,10 +26,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/builtin"
 	"github.com/mqbridge/mqb/connectors/memory"
-	"github.com/mqbridge/mqb/internal/codestep"
-	"github.com/mqbridge/mqb/internal/heap"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/flow/resources"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/step/codestep"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -153,7 +153,7 @@ func Execute(ctx context.Context, c *cli.App, j Job) (moved bool, err error) {
 	}
 
 	slog.SetDefault(log)
-	heap.Limit(int64(budget))
+	resources.LimitHeap(int64(budget))
 	list, warnings, err := catalog.Explain(j.Registry, j.Text, j.Name, j.env, j.overrides)
 	if err != nil {
 		return false, err

@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors/file"
 	"github.com/mqbridge/mqb/connectors/objectstore"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"

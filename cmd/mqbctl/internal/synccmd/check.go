@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // checkSync prints all problems with their fixes, and fails if one would stop the sync.

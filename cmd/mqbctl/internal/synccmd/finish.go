@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/replica/verify"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 func syncFinishCommand(c *cli.App) *cobra.Command {

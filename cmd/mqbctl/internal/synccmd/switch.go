@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/replica/verify"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 const defaultMaxPause = 10 * time.Second

@@ -19,11 +19,11 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
-	"github.com/mqbridge/mqb/internal/wait"
-	"github.com/mqbridge/mqb/internal/wording"
+	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
 // Command returns mqbctl sync.

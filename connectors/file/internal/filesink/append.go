@@ -15,10 +15,10 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/durable"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -30,11 +30,11 @@ const writeBytes = 256 << 10
 type appendState struct {
 	V int `json:"v"`
 	// Path is a hash of the path. A different hash means that the state is from an earlier output of the route.
-	Path   string      `json:"path"`
-	Device uint64      `json:"device"`
-	Inode  uint64      `json:"inode"`
-	Length int64       `json:"length"`
-	Codec  codec.Codec `json:"compression,omitempty"`
+	Path   string         `json:"path"`
+	Device uint64         `json:"device"`
+	Inode  uint64         `json:"inode"`
+	Length int64          `json:"length"`
+	Codec  compress.Codec `json:"compression,omitempty"`
 	// Keys has a fingerprint for the name of each key that an encrypted file may contain.
 	Keys map[string]string `json:"keys,omitempty"`
 	// Unterminated: the last record has no delimiter, because another program left it like that.
@@ -46,7 +46,7 @@ type appendState struct {
 // except for Close.
 type Appender struct {
 	ownedFile
-	codec codec.Codec
+	codec compress.Codec
 	fsync bool // fsync is not off
 
 	encoder      *format.Encoder

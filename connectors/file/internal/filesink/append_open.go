@@ -25,14 +25,14 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
-	"github.com/mqbridge/mqb/internal/limit"
-	"github.com/mqbridge/mqb/internal/remedy"
-	"github.com/mqbridge/mqb/internal/rewind"
-	"github.com/mqbridge/mqb/internal/version"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/resume"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -102,7 +102,7 @@ func (s *sink) openAppend(ctx context.Context, claim connectors.Claim, spec *rou
 	if raw := claim.Record.SinkState; len(raw) > 0 {
 		state = new(appendState)
 		err := json.Unmarshal(raw, state)
-		if tooNew := version.Check("the state of "+w.path, state.V, 1); tooNew != nil {
+		if tooNew := stateformat.Check("the state of "+w.path, state.V, 1); tooNew != nil {
 			return nil, fmt.Errorf("file sink: partition %s: %w", claim.Partition.ID, tooNew)
 		}
 
@@ -305,12 +305,12 @@ func (w *Appender) restoreFile(ctx context.Context, state *appendState, own owne
 	}
 
 	if size > state.Length {
-		wasSet, wasRestored := rewind.WasSet(ctx), w.notedLength() > state.Length
+		wasSet, wasRestored := resume.WasSet(ctx), w.notedLength() > state.Length
 		if wasSet && wasRestored && w.endsWithRecord(size) {
 			return w.regressedError(fmt.Errorf("%s has %d bytes, but %d were committed", w.path, size, state.Length)) // the run then takes it as it is
 		}
 
-		if err := rewind.Do(ctx, func() error { return w.cut(size, state.Length, wasSet || wasRestored) }); err != nil {
+		if err := resume.Cut(ctx, func() error { return w.cut(size, state.Length, wasSet || wasRestored) }); err != nil {
 			return err
 		}
 	}
@@ -333,9 +333,9 @@ func (w *Appender) endsWithRecord(size int64) bool {
 }
 
 // openEnd returns as much text as it takes to judge the end of the file.
-func (w *Appender) openEnd(size int64) (codec.Reader, error) {
+func (w *Appender) openEnd(size int64) (compress.Reader, error) {
 	from := int64(0)
-	if w.codec == codec.None && w.sink.keys == nil && w.sink.cfg.ContentFormat().Name() != format.CSV {
+	if w.codec == compress.None && w.sink.keys == nil && w.sink.cfg.ContentFormat().Name() != format.CSV {
 		from = max(0, size-int64(len(w.encoder.Delimiter())))
 	}
 
@@ -363,7 +363,7 @@ func (w *Appender) inspectFile(size int64) error {
 	case err != nil && w.sink.keys != nil:
 		return connectors.Permanent(fmt.Errorf("file sink: route %s: cannot append to %s: %w", w.claim.Route, w.path, err),
 			"the output needs all keys of an existing file, and the file must be complete; or write to another file")
-	case err != nil && w.codec == codec.None:
+	case err != nil && w.codec == compress.None:
 		return w.wrapError("read", err)
 	case err != nil:
 		return connectors.Permanent(fmt.Errorf("file sink: %s was not written by this route and does not end like a %s file: %w", w.path, w.codec, err),
@@ -383,8 +383,8 @@ func (w *Appender) inspectFile(size int64) error {
 }
 
 // openText returns the decrypted and decompressed content of the file from an offset.
-func (w *Appender) openText(from int64) (codec.Reader, error) {
-	return crypt.NewReader(w.sink.keys, w.codec, bufio.NewReaderSize(io.NewSectionReader(w.file, from, w.length-from), disk.BlockBytes), codec.MaxWindow)
+func (w *Appender) openText(from int64) (compress.Reader, error) {
+	return crypt.NewReader(w.sink.keys, w.codec, bufio.NewReaderSize(io.NewSectionReader(w.file, from, w.length-from), disk.BlockBytes), compress.MaxWindow)
 }
 
 // readColumns makes the encoder continue under the columns of a csv file.

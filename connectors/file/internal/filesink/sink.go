@@ -20,8 +20,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -30,7 +30,7 @@ type sink struct {
 	cfg   *fileconfig.Config
 	spec  *route.Spec
 	dir   string // of the parts
-	codec codec.Codec
+	codec compress.Codec
 	keys  *crypt.Keys // nil without encryption
 
 	site    connectors.Site

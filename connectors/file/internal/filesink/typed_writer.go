@@ -16,12 +16,12 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/typed/container"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/message"
 )
 

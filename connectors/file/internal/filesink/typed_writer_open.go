@@ -14,11 +14,11 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/letter"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/lib/stateformat"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/typed"
 	"github.com/mqbridge/mqb/internal/typed/container"
-	"github.com/mqbridge/mqb/internal/version"
-	"github.com/mqbridge/mqb/internal/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -69,7 +69,7 @@ func (w *TypedWriter) readState() (state typedState, _ error) {
 	}
 
 	err := json.Unmarshal(raw, &state)
-	if tooNew := version.Check("the state of "+w.path, state.V, 1); tooNew != nil {
+	if tooNew := stateformat.Check("the state of "+w.path, state.V, 1); tooNew != nil {
 		return state, fmt.Errorf("file sink: partition %s: %w", w.claim.Partition.ID, tooNew)
 	}
 

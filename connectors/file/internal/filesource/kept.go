@@ -13,7 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // keepTime is how long a file stays open after it has left its path. A deleted file takes up disk space until then,

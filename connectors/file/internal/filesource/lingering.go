@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // lingeringFiles were taken away, but stay open until they are quiet, since a writer that the kernel doesn't show may

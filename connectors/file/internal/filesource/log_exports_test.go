@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // replace gives a name a new file, as a program does that writes to a temporary name first.

@@ -14,7 +14,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
 	"github.com/mqbridge/mqb/connectors/internal/records/content"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 )
 
 // logFile is a listed file that may belong to a log: the live one, or one with a rotated name.
@@ -170,7 +170,7 @@ func (l *logFile) check(test func(*os.File) (bool, error)) (bool, error) {
 // readHead returns the beginning of the content of a file that may be compressed.
 func (s *Source) readHead(f *os.File) []byte {
 	var from io.Reader = io.NewSectionReader(f, 0, records.HeadBytes)
-	if compression := codec.OfPath(f.Name()); compression != codec.None {
+	if compression := compress.OfPath(f.Name()); compression != compress.None {
 		feed := content.NewFileFeed(f, content.Packing{Codec: compression, Window: content.WindowLimit(s.Budget)})
 		defer feed.Close()
 		from = feed
@@ -194,7 +194,7 @@ func (s *Source) isCopy(f *os.File, id records.Identity) bool {
 
 // isPacked reports whether f is the file that id names, compressed.
 func (s *Source) isPacked(f *os.File, id records.Identity) bool {
-	if codec.OfPath(f.Name()) == codec.None || id.HeadLen == 0 {
+	if compress.OfPath(f.Name()) == compress.None || id.HeadLen == 0 {
 		return false
 	}
 

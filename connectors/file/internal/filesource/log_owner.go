@@ -12,7 +12,7 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // A listing can't tell whether app-1.log is a rotated file of app.log or a log of its own, so it becomes a

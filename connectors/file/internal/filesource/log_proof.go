@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 )
 
 // Names and times only choose the files to look at. A file of another name is the one that was read if it has the
@@ -164,7 +164,7 @@ func (s *Source) sharesEnds(all, part *os.File) bool {
 	tail := make([]byte, min(info.Size(), records.HeadBytes))
 	offset := info.Size() - int64(len(tail))
 	n, _ := part.ReadAt(tail, offset)
-	return codec.OfPath(part.Name()) != codec.None || hasAt(offset, tail[:n])
+	return compress.OfPath(part.Name()) != compress.None || hasAt(offset, tail[:n])
 }
 
 const (

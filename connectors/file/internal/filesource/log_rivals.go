@@ -11,7 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 )
 
 // A rival is another partition that has had a rotated file, under the same name or an earlier one.

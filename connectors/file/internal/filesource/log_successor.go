@@ -14,9 +14,9 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/idle"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/flow/idle"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 )
 
 // openSuccessor opens the file at the path after the finished one has gone. Any doubt whether that is the next one is a gap.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/idle"
+	"github.com/mqbridge/mqb/internal/flow/idle"
 	"github.com/mqbridge/mqb/message"
 )
 

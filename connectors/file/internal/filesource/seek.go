@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/disk"
 	"github.com/mqbridge/mqb/connectors/internal/fileconfig"
 	"github.com/mqbridge/mqb/connectors/internal/records"
-	"github.com/mqbridge/mqb/internal/seekfrom"
+	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -40,7 +40,7 @@ func (s *Source) Seek(ctx context.Context, p connectors.Partition, value string)
 		return message.Position{}, connectors.Permanent(fmt.Errorf("%q is not the number of a record, earliest or latest", value), "")
 	}
 
-	stored := seekfrom.Record(ctx, p.ID)
+	stored := resume.StoredRecord(ctx, p.ID)
 	switch isClaimed := stored.Source != "" || !stored.Position.IsZero(); {
 	case fileconfig.TakesFiles(s.Config):
 		return s.seekTaken(ctx, p, stored, want)
@@ -257,7 +257,9 @@ func (s *Source) scan(ctx context.Context, p connectors.Partition, from checkpoi
 		Reject: func(context.Context, connectors.BadRecord) error { return nil }, Log: slog.New(slog.DiscardHandler), Rewound: true,
 	}
 	if from.Source != "" { // so that it passes over the same files as a run
-		claim.RecordOf = func(ctx context.Context, id string) (checkpoint.Record, error) { return seekfrom.Record(ctx, id), nil }
+		claim.RecordOf = func(ctx context.Context, id string) (checkpoint.Record, error) {
+			return resume.StoredRecord(ctx, id), nil
+		}
 	}
 
 	r, err := s.openNow(ctx, claim)

@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/format"
 	"github.com/mqbridge/mqb/connectors/internal/disk"
-	"github.com/mqbridge/mqb/internal/codec"
+	"github.com/mqbridge/mqb/internal/lib/compress"
 )
 
 // FileFeed is the feed of a file. It decrypts and decompresses the members of a file, one after
@@ -22,7 +22,7 @@ import (
 type FileFeed struct {
 	file    File
 	packing Packing
-	decoder codec.Reader
+	decoder compress.Reader
 	input   sectionReader
 
 	decoded     int64                         // content offset of the decoder

@@ -6,8 +6,8 @@ import (
 	"io"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 	"github.com/mqbridge/mqb/internal/typed/container"
 	"github.com/mqbridge/mqb/message"
 )
@@ -15,13 +15,13 @@ import (
 // Packing says how the stored bytes differ from the text.
 type Packing struct {
 	Keys   *crypt.Keys // nil without encryption
-	Codec  codec.Codec
+	Codec  compress.Codec
 	Window uint64 // see WindowLimit
 }
 
-func (p Packing) IsPlain() bool { return p.Keys == nil && p.Codec == codec.None }
+func (p Packing) IsPlain() bool { return p.Keys == nil && p.Codec == compress.None }
 
-func (p Packing) newReader(stored io.Reader) (codec.Reader, error) {
+func (p Packing) newReader(stored io.Reader) (compress.Reader, error) {
 	return crypt.NewReader(p.Keys, p.Codec, stored, p.Window)
 }
 
@@ -52,8 +52,8 @@ func RefuseTyped(name string, head []byte) error {
 // one. It is at least 8 MiB, which is enough for all levels of zstd except --ultra and --long.
 func WindowLimit(budget *message.Budget) uint64 {
 	if budget == nil {
-		return codec.MaxWindow
+		return compress.MaxWindow
 	}
 
-	return uint64(min(max(budget.Size()/16, 8<<20), codec.MaxWindow))
+	return uint64(min(max(budget.Size()/16, 8<<20), compress.MaxWindow))
 }

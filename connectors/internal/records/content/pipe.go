@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/codec"
-	"github.com/mqbridge/mqb/internal/crypt"
+	"github.com/mqbridge/mqb/internal/lib/compress"
+	"github.com/mqbridge/mqb/internal/security/crypt"
 )
 
 // Pipe is the feed of a pipe, with decryption and decompression if needed. It waits in poll(2) and not in read(2).
@@ -18,7 +18,7 @@ import (
 type Pipe struct {
 	file      *os.File
 	packing   Packing
-	decoder   codec.Reader
+	decoder   compress.Reader
 	bytesRead int64
 	IsText    bool // refuse Parquet and Avro
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 func check(t *testing.T, err error) {

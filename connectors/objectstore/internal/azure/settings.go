@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // The account that every Azurite has. Microsoft publishes its key.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // parallelBlocks is how many blocks of a blob are sent at once. They are streamed from its file.

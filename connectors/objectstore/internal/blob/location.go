@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Location is what a URL names.

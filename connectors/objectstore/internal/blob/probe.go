@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
 )
 
 // CleanupTimeout bounds a request that removes what has failed. It delays the end of a run.

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // metadataAttribute is the extended attribute with the metadata of a file. A file system may have none.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/parts"
-	"github.com/mqbridge/mqb/internal/durable"
+	"github.com/mqbridge/mqb/internal/lib/durable"
 )
 
 const (

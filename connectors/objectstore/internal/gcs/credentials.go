@@ -20,8 +20,8 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/rest"
-	"github.com/mqbridge/mqb/internal/access"
-	"github.com/mqbridge/mqb/internal/limit"
+	"github.com/mqbridge/mqb/internal/lib/limit"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 const scope = "https://www.googleapis.com/auth/devstorage.read_write"

@@ -21,7 +21,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // standIn is the store, the token service and the metadata server. A token names the way it was obtained.

@@ -14,10 +14,10 @@ import (
 	"github.com/cenkalti/backoff/v6"
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/dial/watchdog"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
-	"github.com/mqbridge/mqb/internal/panics"
+	"github.com/mqbridge/mqb/internal/failure/panics"
 )
 
 // S3 calls the pieces of a multipart upload parts. Here they are chunks, since a part is a whole object.

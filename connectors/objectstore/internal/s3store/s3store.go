@@ -16,9 +16,9 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/s3"
 	"github.com/mqbridge/mqb/connectors/objectstore/internal/blob"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/dial/awsclient"
 	dial "github.com/mqbridge/mqb/internal/dial/s3"
+	"github.com/mqbridge/mqb/internal/security/access"
 )
 
 // Store is a bucket.

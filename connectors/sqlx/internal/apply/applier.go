@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/displaced"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 )
 
 // Queue sends statements in their order, many in one round trip. Any call may return the error

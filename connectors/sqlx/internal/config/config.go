@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/tables"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -38,7 +38,7 @@ type Config struct {
 	MaxColumns     int    `yaml:"max_columns" default:"500" min:"1" max:"1600" doc:"With on_schema_change: evolve or column_types: infer. Add no column to a table that has this many. Further fields go to extra_column, or else on_error applies to their record."`
 
 	changes.ApplySettings
-	convert.Settings
+	colconv.Settings
 
 	LoadMode   string `yaml:"load_mode" default:"append" enum:"append|atomic_append|replace" doc:"append: rows become visible in each transaction. atomic_append: all rows of the input become visible together at its end, or none. replace: the same, and they replace all earlier rows. Both need exit_on_empty: true and an input with one partition."`
 	BeforeLoad string `yaml:"before_load" template:"literal" doc:"With load_mode: SQL statements that run before the first row, in the transaction of the load. They can only change rows."`
@@ -76,7 +76,7 @@ type Config struct {
 
 	// usesServerDateOrder: the server decides how to read 03/04/2026, as in the first release.
 	usesServerDateOrder bool
-	// hasFirstRounding is convert.Converter.HasFirstRounding.
+	// hasFirstRounding is colconv.Converter.HasFirstRounding.
 	hasFirstRounding bool
 }
 

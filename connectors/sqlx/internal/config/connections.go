@@ -5,7 +5,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db/pool"
-	"github.com/mqbridge/mqb/internal/sqlconns"
 )
 
 // Timeouts of a writer's session. They end blocked statements of a live process. The next
@@ -30,7 +29,7 @@ const ReplyTimeout = 5 * time.Second
 // Sharing returns how the endpoint uses the connections of its node.
 func (c *Endpoint) Sharing(site connectors.Site) pool.Options {
 	return pool.Options{
-		Servers: sqlconns.Of(site.Env.Scope), Route: site.Spec.Name, Credentials: pool.Credentials(c.TLS, site.Spec.Access),
+		Servers: pool.OfNode(site.Env.Scope), Route: site.Spec.Name, Credentials: pool.Credentials(c.TLS, site.Spec.Access),
 		Max: int(c.MaxConnections), Min: int(c.MinConnections), MaxIdle: c.IdleTimeout, MaxLifetime: c.MaxLifetime,
 	}
 }

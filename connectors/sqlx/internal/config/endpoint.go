@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
 
 // Endpoint is a Config with the methods that the connector needs. Those of Config itself are public.
@@ -60,8 +60,8 @@ func (c *Endpoint) TableName() dialect.TableName { return c.table }
 func (c *Endpoint) QuotedTable() string { return c.Dialect().QuoteTable(c.table) }
 
 // NewConverter returns what fits the values of an output to its columns.
-func (c *Endpoint) NewConverter() convert.Converter {
-	return convert.Converter{Settings: c.Settings, Target: c.Dialect().System(), HasDateOrder: c.hasDateOrder(), HasFirstRounding: c.hasFirstRounding}
+func (c *Endpoint) NewConverter() colconv.Converter {
+	return colconv.Converter{Settings: c.Settings, Target: c.Dialect().System(), HasDateOrder: c.hasDateOrder(), HasFirstRounding: c.hasFirstRounding}
 }
 
 // SystemName identifies the database and its user. It is "" if the URL is invalid.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 )
 
 // Server is a connection to the database of a table.
@@ -12,10 +12,10 @@ type Server interface {
 	// Exists reports whether a query finds a row.
 	Exists(ctx context.Context, query string, args ...any) (bool, error)
 	// describe returns a text that contains the comment of a table.
-	describe(ctx context.Context, table *catalog.Table) (string, error)
+	describe(ctx context.Context, table *tableinfo.Table) (string, error)
 	// typeOf returns the type to create for a column.
 	typeOf(ctx context.Context, column *inferredColumn) (string, error)
-	alterSQL(ctx context.Context, table *catalog.Table, alterations []alteration) ([]string, error)
+	alterSQL(ctx context.Context, table *tableinfo.Table, alterations []alteration) ([]string, error)
 }
 
 // alteration is what happens to one column.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/message"
@@ -35,7 +35,7 @@ func (s literalServer) Exists(ctx context.Context, query string, args ...any) (e
 	return exists, err
 }
 
-func (s mysqlServer) describe(ctx context.Context, table *catalog.Table) (string, error) {
+func (s mysqlServer) describe(ctx context.Context, table *tableinfo.Table) (string, error) {
 	return mysql.Catalog{DB: s.conn}.ShowCreate(ctx, table.Source.Schema, table.Source.Table)
 }
 
@@ -51,7 +51,7 @@ func (s mysqlServer) typeOf(ctx context.Context, column *inferredColumn) (string
 	return typ, err
 }
 
-func (s mysqlServer) alterSQL(ctx context.Context, table *catalog.Table, alterations []alteration) ([]string, error) {
+func (s mysqlServer) alterSQL(ctx context.Context, table *tableinfo.Table, alterations []alteration) ([]string, error) {
 	definition, err := s.describe(ctx, table)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func keptAttributes(definition string, column alteration) (string, error) {
 	return attributes, nil
 }
 
-func (s sqliteServer) describe(ctx context.Context, table *catalog.Table) (string, error) {
+func (s sqliteServer) describe(ctx context.Context, table *tableinfo.Table) (string, error) {
 	found, _, err := sqlite.ReadDefinition(ctx, s.conn, table.Source.Schema, table.Source.Table)
 	return found.SQL, err
 }
@@ -118,7 +118,7 @@ func (sqliteServer) typeOf(_ context.Context, column *inferredColumn) (string, e
 var strictTable = regexp.MustCompile(`(?i)\)[^)]*\bstrict\b[^)]*$`)
 
 // alterSQL replaces a column to change its type, which makes it the last one.
-func (s sqliteServer) alterSQL(ctx context.Context, table *catalog.Table, alterations []alteration) (statements []string, err error) {
+func (s sqliteServer) alterSQL(ctx context.Context, table *tableinfo.Table, alterations []alteration) (statements []string, err error) {
 	definition, err := s.describe(ctx, table)
 	alter, spare := "ALTER TABLE "+table.Name+" ", fmt.Sprintf("mqb_%x", uint64(table.Shape.Digest))
 

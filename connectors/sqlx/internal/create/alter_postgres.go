@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 )
 
 // Postgres is the Server of PostgreSQL.
@@ -18,7 +18,7 @@ func (s Postgres) Exists(ctx context.Context, query string, args ...any) (exists
 	return exists, err
 }
 
-func (s Postgres) describe(ctx context.Context, table *catalog.Table) (comment string, err error) {
+func (s Postgres) describe(ctx context.Context, table *tableinfo.Table) (comment string, err error) {
 	err = s.Conn.QueryRow(ctx, "SELECT coalesce(obj_description(to_regclass($1::text), 'pg_class'), '')", table.Name).Scan(&comment)
 	return comment, err
 }
@@ -35,7 +35,7 @@ const collationSQL = `SELECT coalesce((SELECT format(' COLLATE %s.%I', collnames
 	FROM pg_attribute JOIN pg_collation c ON c.oid = attcollation
 	WHERE attrelid = to_regclass($1::text) AND attname = (parse_ident($2::text))[1] AND collname <> 'default'), '')`
 
-func (s Postgres) alterSQL(ctx context.Context, table *catalog.Table, alterations []alteration) ([]string, error) {
+func (s Postgres) alterSQL(ctx context.Context, table *tableinfo.Table, alterations []alteration) ([]string, error) {
 	var clauses []string
 	for _, column := range alterations {
 		alter := "ALTER COLUMN " + column.quoted

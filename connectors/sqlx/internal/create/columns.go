@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -59,7 +59,7 @@ type columnFinder struct {
 	columns   []*inferredColumn
 	byName    map[string]*inferredColumn
 	tables    map[*message.Table]map[string]*message.Column // with their columns by name
-	converter convert.Converter
+	converter colconv.Converter
 }
 
 // findColumns returns the columns of the rows' tables and the other fields of the payloads, in the order of

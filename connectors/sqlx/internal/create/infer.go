@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -43,7 +43,7 @@ func (p *Plan) withComment(statement string) string {
 }
 
 // IsCreator reports whether a route has created a table with inferred types.
-func IsCreator(ctx context.Context, server Server, table *catalog.Table, routeUID string) (bool, error) {
+func IsCreator(ctx context.Context, server Server, table *tableinfo.Table, routeUID string) (bool, error) {
 	text, err := server.describe(ctx, table)
 	return strings.Contains(text, creatorComment(routeUID)), err
 }

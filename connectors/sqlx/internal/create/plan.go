@@ -8,12 +8,12 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -37,7 +37,7 @@ type Request struct {
 	// Edits is nil if each message is a new row.
 	Edits *changes.Reader
 	// Table has no columns if it is missing.
-	Table   *catalog.Table
+	Table   *tableinfo.Table
 	Freedom Freedom
 	// RouteUID is noted in a new table with inferred types. See IsCreator.
 	RouteUID string
@@ -65,12 +65,12 @@ type Plan struct {
 	fields map[string]*plannedField
 
 	placeholder string
-	converter   convert.Converter
+	converter   colconv.Converter
 	guesser     tabular.Guesser
 }
 
 type plannedColumn struct {
-	catalog.Column
+	tableinfo.Column
 	change     typeChange
 	allowsNull bool // it loses its NOT NULL
 
@@ -105,7 +105,7 @@ type plannedField struct {
 func NewPlan(request Request) (*Plan, error) {
 	p := &Plan{Request: request, added: map[string]int{}, fields: map[string]*plannedField{}, converter: request.Config.NewConverter()}
 	p.placeholder = placeholders[p.Config.Dialect()]
-	p.existing = changes.NewColumnNames(lists.Map(p.Table.Columns, func(column catalog.Column) string { return column.Name }))
+	p.existing = changes.NewColumnNames(lists.Map(p.Table.Columns, func(column tableinfo.Column) string { return column.Name }))
 	for c, column := range p.Table.Columns {
 		if p.columns = append(p.columns, plannedColumn{Column: column}); column.IsRequired && column.NoDefault && !p.isReserved(column.Name) {
 			p.required = append(p.required, c)
@@ -334,12 +334,12 @@ func (p *Plan) addColumn(field string) (c int, err error) {
 		return -1, fmt.Errorf("can't become a column: the table has reached max_columns, which is %d (raise it, or set extra_column)", limit)
 	}
 
-	if slices.ContainsFunc(p.Table.Columns, func(column catalog.Column) bool { return changes.SameName(column.Name, name) }) {
+	if slices.ContainsFunc(p.Table.Columns, func(column tableinfo.Column) bool { return changes.SameName(column.Name, name) }) {
 		return -1, errAmbiguous
 	}
 
 	p.added[changes.FoldName(name)] = len(p.columns)
-	p.columns = append(p.columns, plannedColumn{Column: catalog.Column{Name: name}, change: isNew})
+	p.columns = append(p.columns, plannedColumn{Column: tableinfo.Column{Name: name}, change: isNew})
 
 	return len(p.columns) - 1, nil
 }

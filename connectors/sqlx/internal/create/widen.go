@@ -51,7 +51,7 @@ func (p *Plan) fitValue(c int, raw []byte, from *message.Column) error {
 	return refusal
 }
 
-// mysqlLongBytes has the limits that package convert leaves to the server.
+// mysqlLongBytes has the limits that package colconv leaves to the server.
 var mysqlLongBytes = map[string]int{
 	"tinytext": 1<<8 - 1, "text": 1<<16 - 1, "mediumtext": 1<<24 - 1, "tinyblob": 1<<8 - 1, "blob": 1<<16 - 1, "mediumblob": 1<<24 - 1,
 }

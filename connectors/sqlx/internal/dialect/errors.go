@@ -5,10 +5,10 @@ import (
 
 	lib "modernc.org/sqlite/lib"
 
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
+	"github.com/mqbridge/mqb/internal/failure/cause"
 )
 
 // ErrNoTable means that a table doesn't exist.

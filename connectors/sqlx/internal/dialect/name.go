@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 )
 
 // TableName is the name of a table in the spelling of the database.

@@ -8,9 +8,9 @@ import (
 	lib "modernc.org/sqlite/lib"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/access"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/security/access"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
 
 // codecsOf returns the codecs of a row's values, or nil if a type has none.
-func codecsOf(types []catalog.ColumnType) []pgbinary.Codec {
+func codecsOf(types []tableinfo.ColumnType) []pgbinary.Codec {
 	out := make([]pgbinary.Codec, len(types))
 	for i, typ := range types {
 		out[i] = pgbinary.For(typ.OID)
@@ -57,7 +57,7 @@ func (e WholePayloadEncoder) AppendRow(dst []byte, batch *message.Batch, i int) 
 
 // WholeCodec returns the codec for whole payloads in a column of this type, or pgbinary.None for
 // text.
-func WholeCodec(typ catalog.ColumnType) pgbinary.Codec {
+func WholeCodec(typ tableinfo.ColumnType) pgbinary.Codec {
 	switch c := pgbinary.For(typ.OID); c {
 	case pgbinary.Bytea, pgbinary.Text, pgbinary.JSONB:
 		if typ.Column == nil || typ.Column.Size == 0 { // the server would cut spaces to the size
@@ -70,7 +70,7 @@ func WholeCodec(typ catalog.ColumnType) pgbinary.Codec {
 
 // appendBinaryField appends a value in COPY's binary format. ok is false if the row has to be
 // sent as text.
-func (e *values) appendBinaryField(dst []byte, v fieldValue, to *catalog.ColumnType, c pgbinary.Codec) (out []byte, ok bool, err error) {
+func (e *values) appendBinaryField(dst []byte, v fieldValue, to *tableinfo.ColumnType, c pgbinary.Codec) (out []byte, ok bool, err error) {
 	if v.isNull() {
 		return append(dst, binaryNull...), true, nil
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/message"
 )
@@ -26,7 +26,7 @@ func TestAUUIDWithMoreHyphensIsLeftToTheServer(t *testing.T) {
 // Rows that only the server can parse keep their place among the others.
 func TestRowsOfBothFormsKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	target, err := NewTarget(&catalog.Table{Name: "t", Columns: []catalog.Column{{Name: "a", Type: catalog.ColumnType{OID: pgtype.Int4OID}, NoDefault: true}}}, &config.Endpoint{})
+	target, err := NewTarget(&tableinfo.Table{Name: "t", Columns: []tableinfo.Column{{Name: "a", Type: tableinfo.ColumnType{OID: pgtype.Int4OID}, NoDefault: true}}}, &config.Endpoint{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,9 +62,9 @@ func BenchmarkObjects(b *testing.B) {
 	for _, asText := range []bool{false, true} {
 		for _, numeric := range []bool{false, true} {
 			b.Run(fmt.Sprintf("binary=%t,text=%t", !numeric, asText), func(b *testing.B) {
-				t := &catalog.Table{Name: "t"}
+				t := &tableinfo.Table{Name: "t"}
 				for i, name := range []string{"id", "first_name", "country", "amount", "created_at", "active", "attributes"} {
-					t.Columns = append(t.Columns, catalog.Column{Name: name, Type: orderTypes[i], NoDefault: true})
+					t.Columns = append(t.Columns, tableinfo.Column{Name: name, Type: orderTypes[i], NoDefault: true})
 				}
 
 				if numeric {

@@ -8,9 +8,9 @@ import (
 	"strconv"
 
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -306,7 +306,7 @@ func (e *objectEncoder) appendCell(dst []byte, value fieldValue, column int) (ou
 
 // castFirstKey wraps the literal dst[from:] in a cast, if it is a time in a key that MySQL or MariaDB
 // would round. Without the cast, a condition wouldn't find the row that the same literal has inserted.
-func (e *values) castFirstKey(dst []byte, from int, to *catalog.ColumnType) []byte {
+func (e *values) castFirstKey(dst []byte, from int, to *tableinfo.ColumnType) []byte {
 	if !e.converter.HasFirstRounding || e.literals != sqltext.MySQL || !to.Field.IsKey || bytes.IndexByte(dst[from:], '.') < 0 {
 		return dst
 	}

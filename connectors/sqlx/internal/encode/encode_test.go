@@ -12,10 +12,10 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/message"
 )
@@ -32,11 +32,11 @@ var describedTypes = map[uint32]message.Column{
 	pgtype.BoolOID: {Type: message.TypeBool}, pgtype.JSONBOID: {Type: message.TypeJSON},
 }
 
-func typed(oids ...uint32) []catalog.ColumnType {
-	types := make([]catalog.ColumnType, len(oids))
+func typed(oids ...uint32) []tableinfo.ColumnType {
+	types := make([]tableinfo.ColumnType, len(oids))
 	for i, oid := range oids {
 		column := describedTypes[oid]
-		types[i] = catalog.ColumnType{OID: oid, Column: &column}
+		types[i] = tableinfo.ColumnType{OID: oid, Column: &column}
 	}
 
 	return types
@@ -151,7 +151,7 @@ func FuzzEncode(f *testing.F) {
 
 	stmt := mustStatement(f, "INSERT INTO t (a, b) VALUES (${payload:a}, ${payload:b})")
 	types := typed(pgtype.TextOID, pgtype.TextOID)
-	byName, err := NewTarget(&catalog.Table{Name: "t", Columns: []catalog.Column{
+	byName, err := NewTarget(&tableinfo.Table{Name: "t", Columns: []tableinfo.Column{
 		{Name: "a", Type: types[0], NoDefault: true}, {Name: "b", Type: types[1], NoDefault: true},
 	}}, &config.Endpoint{})
 	if err != nil {

@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/removal"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
 	"github.com/mqbridge/mqb/message"
 )
 
-// GuardTest is a removal.Test on a column of the Target. Its values are cells of the Change.
+// GuardTest is a deleteguard.Test on a column of the Target. Its values are cells of the Change.
 type GuardTest struct {
 	Column, Values     uint16
 	HasNull, IsNegated bool
@@ -45,7 +45,7 @@ func (e *objectEncoder) guard() *encodedGuard {
 
 func (e *objectEncoder) bindGuard(source *message.Table) *encodedGuard {
 	guard := &encodedGuard{}
-	guard.isWhole = e.edits.BindGuard(func(test removal.Test) bool {
+	guard.isWhole = e.edits.BindGuard(func(test deleteguard.Test) bool {
 		from := test.Source(source)
 		c, isExact := e.target.findColumn(test.Field)
 		if c < 0 || !test.Survives(from, e.target.Columns[c].Type.Column) || test.PassesNull() && e.mayReplaceNull(from, c, isExact) {

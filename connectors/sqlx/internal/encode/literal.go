@@ -6,10 +6,10 @@ import (
 	"math"
 	"unsafe"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -20,7 +20,7 @@ var (
 
 // appendLiteral appends a value as an SQL literal. Booleans and bits keep their own spelling, since an insert_query
 // may pass them to a function such as JSON_OBJECT.
-func (e *values) appendLiteral(dst []byte, v convert.Value, to *catalog.ColumnType) ([]byte, error) {
+func (e *values) appendLiteral(dst []byte, v colconv.Value, to *tableinfo.ColumnType) ([]byte, error) {
 	switch v.Type {
 	case message.TypeBool, message.TypeInt:
 		return append(dst, v.Text...), nil

@@ -3,7 +3,7 @@ package encode
 import (
 	"slices"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -34,7 +34,7 @@ func (e *objectEncoder) findSources(table *message.Table) *sourceColumns {
 	}
 
 	none := slices.Repeat([]int{-1}, len(e.target.Columns))
-	sources = &sourceColumns{exact: none, similar: slices.Clone(none), rest: convert.RestFor(table, e.takesAsText)}
+	sources = &sourceColumns{exact: none, similar: slices.Clone(none), rest: colconv.RestFor(table, e.takesAsText)}
 	for i := range table.Columns {
 		if c, isExact := e.target.findColumn(table.Columns[i].Name); isExact {
 			sources.exact[c] = i

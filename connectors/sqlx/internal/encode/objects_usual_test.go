@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 )
 
 // FuzzUsualFields checks that the single pass accepts only valid JSON, and finds what the two passes find.
@@ -20,7 +20,7 @@ func FuzzUsualFields(f *testing.F) {
 	}
 
 	types := typed(pgtype.TextOID, pgtype.TextOID)
-	target, err := NewTarget(&catalog.Table{Name: "t", Columns: []catalog.Column{{Name: "a", Type: types[0]}, {Name: "b", Type: types[1]}}}, &config.Endpoint{})
+	target, err := NewTarget(&tableinfo.Table{Name: "t", Columns: []tableinfo.Column{{Name: "a", Type: types[0]}, {Name: "b", Type: types[1]}}}, &config.Endpoint{})
 	if err != nil {
 		f.Fatal(err)
 	}

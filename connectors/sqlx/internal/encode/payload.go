@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 

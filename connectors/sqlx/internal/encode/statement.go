@@ -9,13 +9,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -44,7 +44,7 @@ type column struct {
 	token *route.Token // nil: the whole payload
 	name  string       // for messages
 	field int          // index in fields, or -1 for other tokens
-	typ   catalog.ColumnType
+	typ   tableinfo.ColumnType
 	// hasReadings means that the token may find a value if field is missing. source is its column in table, or -1.
 	hasReadings bool
 	table       *message.Table
@@ -67,7 +67,7 @@ func checkJSON(payload []byte) error {
 }
 
 // NewStatementEncoder creates an encoder. types are the types of the values, in order.
-func NewStatementEncoder(stmt *syntax.Statement, types []catalog.ColumnType, copy bool, identity message.Identity) *StatementEncoder {
+func NewStatementEncoder(stmt *syntax.Statement, types []tableinfo.ColumnType, copy bool, identity message.Identity) *StatementEncoder {
 	e := &StatementEncoder{values: values{copy: copy}, identity: identity, letters: stmt.Letters, columns: make([]column, stmt.ValueCount())}
 	var names []string
 	for i := range e.columns {
@@ -118,7 +118,7 @@ func (e *StatementEncoder) UseLiterals(d dialect.Dialect, around []string) {
 // UseBinary writes rows in COPY's binary format if all of their values are fields of the payload. The
 // server parses it faster.
 func (e *StatementEncoder) UseBinary() {
-	types := make([]catalog.ColumnType, len(e.columns))
+	types := make([]tableinfo.ColumnType, len(e.columns))
 	for i, column := range e.columns {
 		if column.field < 0 || column.hasReadings {
 			return
@@ -204,7 +204,7 @@ func (e *StatementEncoder) useTable(table *message.Table) {
 		return
 	}
 
-	e.table, e.rest = table, convert.RestFor(table, e.takesAsText)
+	e.table, e.rest = table, colconv.RestFor(table, e.takesAsText)
 	for i, name := range e.fields.names {
 		e.sources[i] = table.Index(name)
 	}

@@ -6,13 +6,13 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -26,8 +26,8 @@ import (
 // table numbers its rows, since their order on disk can differ from the order of insertion.
 type Target struct {
 	StageName    string // of the temporary table; it changes with the shape of the table
-	Table        *catalog.Table
-	Columns      []catalog.Column // columns for fields, and the extra column
+	Table        *tableinfo.Table
+	Columns      []tableinfo.Column // columns for fields, and the extra column
 	index        map[string]int
 	names        *changes.ColumnNames
 	fieldTargets []fieldTarget    // of columns
@@ -63,7 +63,7 @@ const (
 )
 
 // NewTarget matches the configuration with a table.
-func NewTarget(t *catalog.Table, cfg *config.Endpoint) (*Target, error) {
+func NewTarget(t *tableinfo.Table, cfg *config.Endpoint) (*Target, error) {
 	x := &Target{Table: t, extra: -1, Deleted: -1, Version: -1, strict: cfg.OnMismatch == "fail", orderColumn: "mqb_order", index: map[string]int{}}
 	for _, k := range append(slices.Clone(cfg.Key), cfg.ExtraColumn, cfg.DeletedColumn, cfg.Version) {
 		if k != "" && !t.HasColumn(k) {
@@ -117,7 +117,7 @@ func NewTarget(t *catalog.Table, cfg *config.Endpoint) (*Target, error) {
 		return nil, fmt.Errorf("table %s has %d columns with a default, but at most %d are supported", t.Name, len(x.defaults), maxDefaults)
 	}
 
-	types := lists.Map(x.Columns, func(column catalog.Column) catalog.ColumnType { return column.Type })
+	types := lists.Map(x.Columns, func(column tableinfo.Column) tableinfo.ColumnType { return column.Type })
 	x.Codecs = codecsOf(types)
 	x.names = changes.NewColumnNames(x.allNames())
 	return x, nil
@@ -140,7 +140,7 @@ func (x *Target) MarkValue(isDeleted bool) []byte {
 }
 
 // NoteOtherKey notes a unique index of MySQL that is not the key, or has only the beginning of a column.
-func (x *Target) NoteOtherKey(other catalog.UniqueKey) {
+func (x *Target) NoteOtherKey(other tableinfo.UniqueKey) {
 	if !other.Generated || slices.Contains(other.Columns, "") {
 		x.hasOtherKey = true
 		return
@@ -154,7 +154,7 @@ func (x *Target) NoteOtherKey(other catalog.UniqueKey) {
 }
 
 func (x *Target) allNames() []string {
-	return lists.Map(x.Columns, func(column catalog.Column) string { return column.Name })
+	return lists.Map(x.Columns, func(column tableinfo.Column) string { return column.Name })
 }
 
 // findColumn returns the column for fields with a name, or -1.

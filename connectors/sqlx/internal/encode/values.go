@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -24,9 +24,9 @@ type values struct {
 	// literals is set if values are SQL literals of this dialect.
 	literals sqltext.Dialect
 
-	converter convert.Converter
+	converter colconv.Converter
 	// rounding is for values within expressions, where a cast such as ::date asks for it.
-	rounding convert.Converter
+	rounding colconv.Converter
 	// reportAmbiguous gets the results of findAmbiguity. It may be nil.
 	reportAmbiguous func(column, problem string)
 	// fixedTable is the configuration of an output that could alter its table, but doesn't. It is nil for others.
@@ -60,7 +60,7 @@ func (e *values) Configure(cfg *config.Endpoint, reportRounded func(column strin
 
 // appendField appends a value for a column: as a field of COPY's text format, as a parameter
 // or as a literal.
-func (e *values) appendField(dst []byte, v fieldValue, to *catalog.ColumnType) ([]byte, error) {
+func (e *values) appendField(dst []byte, v fieldValue, to *tableinfo.ColumnType) ([]byte, error) {
 	if v.isNull() {
 		return e.appendNull(dst), nil
 	}
@@ -91,7 +91,7 @@ func (e *values) appendField(dst []byte, v fieldValue, to *catalog.ColumnType) (
 }
 
 // plainText returns the text of a value that needs no conversion. That is the common case, and much faster.
-func (e *values) plainText(v fieldValue, to *catalog.ColumnType) (text []byte, ok bool) {
+func (e *values) plainText(v fieldValue, to *tableinfo.ColumnType) (text []byte, ok bool) {
 	if to.Column == nil || to.HasDecimalComma || v.from != nil && !readsPlainly(to, v.from) || e.literals != 0 && !isShortText(to, v.raw) {
 		return nil, false
 	}
@@ -106,14 +106,14 @@ func (e *values) plainText(v fieldValue, to *catalog.ColumnType) (text []byte, o
 }
 
 // convert returns the value that a column gets.
-func (e *values) convert(v fieldValue, to *catalog.ColumnType) (convert.Value, error) {
+func (e *values) convert(v fieldValue, to *tableinfo.ColumnType) (colconv.Value, error) {
 	// A statement may decode the payload's spelling itself, as with decode(…, 'base64').
 	if to.Column == nil || to.InExpression && to.IsText() {
 		return e.converter.Read(v.raw, nil)
 	}
 
 	if v.isJSONNull {
-		return e.fit(convert.JSONNull(v.from), to)
+		return e.fit(colconv.JSONNull(v.from), to)
 	}
 
 	value, err := e.converter.Read(v.raw, v.from)
@@ -133,8 +133,8 @@ func (e *values) convert(v fieldValue, to *catalog.ColumnType) (convert.Value, e
 }
 
 // suggestAltering adds the key with which a column of numbers would have taken a refused value.
-func (e *values) suggestAltering(err error, v fieldValue, to *catalog.ColumnType) {
-	refusal, ok := errors.AsType[*convert.RefusalError](err)
+func (e *values) suggestAltering(err error, v fieldValue, to *tableinfo.ColumnType) {
+	refusal, ok := errors.AsType[*colconv.RefusalError](err)
 	if !ok || e.fixedTable == nil || !to.Is(message.TypeInt) && !to.Is(message.TypeDecimal) {
 		return
 	}
@@ -147,7 +147,7 @@ func (e *values) suggestAltering(err error, v fieldValue, to *catalog.ColumnType
 	}
 }
 
-func (e *values) fit(v convert.Value, to *catalog.ColumnType) (convert.Value, error) {
+func (e *values) fit(v colconv.Value, to *tableinfo.ColumnType) (colconv.Value, error) {
 	switch {
 	case !to.InExpression:
 		return e.converter.FitField(v, to.Column, to.Field)
@@ -159,7 +159,7 @@ func (e *values) fit(v convert.Value, to *catalog.ColumnType) (convert.Value, er
 }
 
 // appendValue appends a value that was converted for a column.
-func (e *values) appendValue(dst []byte, v convert.Value, to *catalog.ColumnType) (_ []byte, err error) {
+func (e *values) appendValue(dst []byte, v colconv.Value, to *tableinfo.ColumnType) (_ []byte, err error) {
 	text := v.Text
 	switch {
 	case v.IsNull():
@@ -170,7 +170,7 @@ func (e *values) appendValue(dst []byte, v convert.Value, to *catalog.ColumnType
 		return e.appendChecked(dst, text, true), nil
 	case v.Type == message.TypeArray:
 		e.elements = append(e.elements[:0], text...) // converting an element may overwrite the text
-		element := catalog.ColumnType{Column: to.Column.Element, Field: to.Field, InExpression: to.InExpression, HasDecimalComma: to.HasDecimalComma}
+		element := tableinfo.ColumnType{Column: to.Column.Element, Field: to.Field, InExpression: to.InExpression, HasDecimalComma: to.HasDecimalComma}
 		if e.array, err = e.appendArray(e.array[:0], e.elements, v.Element(), &element, 1); err != nil {
 			return dst, err
 		}
@@ -225,7 +225,7 @@ func (e *values) appendNull(dst []byte) []byte {
 }
 
 // appendBytes appends text or bytes that are not a field, such as metadata or the whole payload.
-func (e *values) appendBytes(dst, data []byte, to *catalog.ColumnType) (_ []byte, err error) {
+func (e *values) appendBytes(dst, data []byte, to *tableinfo.ColumnType) (_ []byte, err error) {
 	switch {
 	case to.IsBytes() && e.literals != 0:
 		return e.literals.AppendBytes(dst, data), nil
@@ -235,7 +235,7 @@ func (e *values) appendBytes(dst, data []byte, to *catalog.ColumnType) (_ []byte
 		return dst, errNotUTF8
 	}
 
-	value := convert.Untyped(data)
+	value := colconv.Untyped(data)
 	if to.Column != nil {
 		if value, err = e.fit(value, to); err != nil {
 			return dst, err
@@ -267,7 +267,7 @@ var jsonElement = &message.Column{Type: message.TypeJSON}
 
 // appendArray appends a valid JSON array in SQL syntax: {"1","a",NULL}. from and to describe its
 // elements. Those for a json or jsonb array remain JSON.
-func (e *values) appendArray(dst, raw []byte, from *message.Column, to *catalog.ColumnType, depth int) (_ []byte, err error) {
+func (e *values) appendArray(dst, raw []byte, from *message.Column, to *tableinfo.ColumnType, depth int) (_ []byte, err error) {
 	if depth > maxDimensions {
 		return dst, errDimensions
 	}
@@ -298,7 +298,7 @@ func (e *values) appendArray(dst, raw []byte, from *message.Column, to *catalog.
 	return append(dst, '}'), nil
 }
 
-func (e *values) appendArrayElement(dst []byte, v fieldValue, to *catalog.ColumnType) ([]byte, error) {
+func (e *values) appendArrayElement(dst []byte, v fieldValue, to *tableinfo.ColumnType) ([]byte, error) {
 	value, err := e.convert(v, to)
 	switch {
 	case err != nil:

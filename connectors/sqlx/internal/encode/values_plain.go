@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -19,7 +19,7 @@ import (
 const floatDigits, doubleDigits = 6, 15
 
 // readsPlainly reports whether the column takes values of a source column like those of plain JSON.
-func readsPlainly(t *catalog.ColumnType, from *message.Column) bool {
+func readsPlainly(t *tableinfo.ColumnType, from *message.Column) bool {
 	if from.Spelling == message.SpellingExtendedJSON || from.Notation != nil && (from.Notation.DecimalComma || from.Notation.AmbiguousPoint) && !t.IsText() {
 		return false
 	}
@@ -35,7 +35,7 @@ func readsPlainly(t *catalog.ColumnType, from *message.Column) bool {
 }
 
 // keeps reports whether a column of PostgreSQL holds a text exactly, if it accepts it.
-func keeps(t *catalog.ColumnType, text []byte) bool {
+func keeps(t *tableinfo.ColumnType, text []byte) bool {
 	switch column := t.Column; column.Type {
 	case message.TypeText:
 		return column.Size == 0 || len(text) <= column.Size
@@ -69,7 +69,7 @@ func keeps(t *catalog.ColumnType, text []byte) bool {
 
 // FitsAsWritten reports whether a value is a plain number, date or timestamp that its column holds exactly. Like the
 // other checks, it may miss one.
-func FitsAsWritten(t *catalog.ColumnType, raw []byte, from *message.Column) bool {
+func FitsAsWritten(t *tableinfo.ColumnType, raw []byte, from *message.Column) bool {
 	if t.Column.Unsigned || from != nil && !readsPlainly(t, from) {
 		return false
 	}
@@ -89,14 +89,14 @@ func FitsAsWritten(t *catalog.ColumnType, raw []byte, from *message.Column) bool
 }
 
 // isShortText reports whether a JSON value fits each text type of MySQL and SQLite that has no size.
-func isShortText(t *catalog.ColumnType, raw []byte) bool {
+func isShortText(t *tableinfo.ColumnType, raw []byte) bool {
 	const tinyText = 255
 	return t.Column.Type == message.TypeText && t.Column.Labels == nil && !t.Column.Padded && len(raw) <= tinyText
 }
 
 // appendPlainLiteral appends the usual numbers and short texts with escapes for MySQL. The literal is the
 // same as after package convert.
-func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *catalog.ColumnType) (out []byte, ok bool) {
+func (e *values) appendPlainLiteral(dst []byte, v fieldValue, to *tableinfo.ColumnType) (out []byte, ok bool) {
 	if to.Column == nil || to.InExpression || v.isJSONNull || v.from != nil && !readsPlainly(to, v.from) {
 		return dst, false
 	}

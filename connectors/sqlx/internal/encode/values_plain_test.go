@@ -7,16 +7,16 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
-// FuzzPlainValues checks that the fast path passes no value that package convert refuses.
+// FuzzPlainValues checks that the fast path passes no value that package colconv refuses.
 func FuzzPlainValues(f *testing.F) {
 	for _, text := range []string{
 		"", " ", "1", "-32769", "1.005", "1.50", "16777217", "9007199254740993", "1.", ".5", "1.2.3", "-0", "-123456789.012345", "0.30000000000000004", "abc ", "true", "2024-02-30", "2024-06-01",
@@ -38,9 +38,9 @@ func FuzzPlainValues(f *testing.F) {
 			}
 		}
 
-		converter := convert.Converter{Target: message.SystemPostgres}
+		converter := colconv.Converter{Target: message.SystemPostgres}
 		for i := range columns {
-			if to := (catalog.ColumnType{Column: &columns[i]}); bytes.IndexByte(raw, '\\') >= 0 || !keeps(&to, []byte(text)) {
+			if to := (tableinfo.ColumnType{Column: &columns[i]}); bytes.IndexByte(raw, '\\') >= 0 || !keeps(&to, []byte(text)) {
 				continue
 			}
 
@@ -69,9 +69,9 @@ func FuzzBinaryValues(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		raw, _ := json.Marshal(text)
-		e := values{converter: convert.Converter{Target: message.SystemPostgres}}
+		e := values{converter: colconv.Converter{Target: message.SystemPostgres}}
 		for c, column := range columns {
-			to := &catalog.ColumnType{Column: column}
+			to := &tableinfo.ColumnType{Column: column}
 			fast, isBinary, err := e.appendBinaryField(nil, fieldValue{raw: raw}, to, c)
 			if !isBinary || err != nil {
 				continue
@@ -98,9 +98,9 @@ func FuzzPlainLiterals(f *testing.F) {
 	types := []string{"tinyint(4)", "int(10) unsigned", "bigint(20)", "year(4)", "double", "double(5,2)", "double unsigned", "text", "varchar(3)", "char(9)", "set('a')"}
 	f.Fuzz(func(t *testing.T, text string) {
 		quoted, _ := json.Marshal(text)
-		e := values{literals: sqltext.MySQL, converter: convert.Converter{Target: message.SystemMySQL}}
+		e := values{literals: sqltext.MySQL, converter: colconv.Converter{Target: message.SystemMySQL}}
 		for _, typ := range types {
-			to := catalog.MySQLColumn(mysql.Column{Column: mysql.DescribeColumn("c", typ)})
+			to := tableinfo.MySQLColumn(mysql.Column{Column: mysql.DescribeColumn("c", typ)})
 			for _, raw := range [][]byte{quoted, bytes.TrimSpace([]byte(text))} {
 				if !jsontext.Valid(raw) || raw[0] == 'n' {
 					continue

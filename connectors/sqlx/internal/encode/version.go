@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/sqltext"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -112,13 +112,13 @@ func (e *objectEncoder) checkVersion(payload []byte) error {
 
 // convertVersion is convert for a value that must not change, whatever on_inexact says. Without its offset, an
 // older time may come after a newer one, and after rounding it may equal that one and replace it.
-func (e *objectEncoder) convertVersion(field fieldValue, to *catalog.ColumnType) (convert.Value, error) {
+func (e *objectEncoder) convertVersion(field fieldValue, to *tableinfo.ColumnType) (colconv.Value, error) {
 	configured := e.converter.OnInexact
 	e.converter.OnInexact = "fail"
 	value, err := e.convert(field, to)
 	e.converter.OnInexact = configured
 
-	if refusal, ok := errors.AsType[*convert.RefusalError](err); ok && refusal.IsInexact {
+	if refusal, ok := errors.AsType[*colconv.RefusalError](err); ok && refusal.IsInexact {
 		refusal.Reason += ", and on_inexact doesn't apply to a version"
 		refusal.Remedy = "widen the column, or round the value in a step"
 

@@ -8,10 +8,10 @@ import (
 	"sync"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
-	"github.com/mqbridge/mqb/internal/convert"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -44,7 +44,7 @@ var spelledBytes = regexp.MustCompile(`^(.{0,8}\\x[[:xdigit:]]{2}|b'|\[[0-9A-F]{
 
 // findAmbiguity says how a column may misread a value, or returns "". Such values aren't refused, because
 // the reading is right for many routes.
-func (e *values) findAmbiguity(v convert.Value, to *catalog.ColumnType) string {
+func (e *values) findAmbiguity(v colconv.Value, to *tableinfo.ColumnType) string {
 	switch {
 	case to.Is(message.TypeInterval) && e.converter.Target == message.SystemPostgres:
 		if !v.From.HasUnit() && jsontext.IsNumber(v.Text) {

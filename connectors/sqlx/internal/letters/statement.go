@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 )
 
 // letterColumns are the columns for parts of a letter, with the token of each.
@@ -30,7 +30,7 @@ func TableError(out *output.Output, err error) error {
 }
 
 // Statement returns the statement that gives each column with a known name its part of a letter.
-func Statement(out *output.Output, t *catalog.Table, hasUniqueID bool) (*syntax.Statement, error) {
+func Statement(out *output.Output, t *tableinfo.Table, hasUniqueID bool) (*syntax.Statement, error) {
 	switch {
 	case !hasUniqueID:
 		return nil, TableError(out, errors.New("the column id with a unique index is missing; without it, dead letters may be stored twice"))

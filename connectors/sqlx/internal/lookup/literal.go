@@ -14,13 +14,13 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/repeated"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/internal/jsontext"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -76,7 +76,7 @@ func (l *literalLookup) Session() string { return "" }
 func (l *literalLookup) Open(_ context.Context, claim connectors.Claim) (connectors.Writer, error) {
 	l.claim = claim
 	if stmt := l.out.Config.Statement(); len(stmt.Tokens) > 0 {
-		l.encoder = encode.NewStatementEncoder(stmt, make([]catalog.ColumnType, len(stmt.Tokens)), false, claim.Identity())
+		l.encoder = encode.NewStatementEncoder(stmt, make([]tableinfo.ColumnType, len(stmt.Tokens)), false, claim.Identity())
 		l.encoder.UseLiterals(l.out.Dialect, l.around)
 	}
 

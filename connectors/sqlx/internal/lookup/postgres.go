@@ -10,11 +10,11 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/repeated"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -25,7 +25,7 @@ var errNoAnswer = errors.New("the server sent no result")
 type postgresLookup struct {
 	out     *output.Postgres
 	query   *postgres.Statement
-	types   []catalog.ColumnType
+	types   []tableinfo.ColumnType
 	formats []int16
 	shared  string // see sharedQuery
 	claim   connectors.Claim
@@ -52,7 +52,7 @@ func preparePostgres(ctx context.Context, out *output.Postgres) (connectors.Prep
 		}
 
 		if err == nil && len(description.ParamOIDs) > 0 {
-			l.types, err = catalog.ReadParameterTypes(ctx, conn, description.ParamOIDs)
+			l.types, err = tableinfo.ReadParameterTypes(ctx, conn, description.ParamOIDs)
 		}
 
 		return out.WrapError("prepare the lookup_query", err)

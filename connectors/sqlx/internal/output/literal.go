@@ -10,19 +10,19 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/cause"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Literal is a database of MySQL or SQLite, which get their values as literals.
 type Literal struct {
 	Output
 	DB      Database
-	Catalog catalog.Reader
+	Catalog tableinfo.Reader
 }
 
 // Database is what differs between MySQL and SQLite.
@@ -54,10 +54,10 @@ func NewLiteral(cfg *config.Endpoint, site connectors.Site) (*Literal, error) {
 	o := &Literal{Output: Output{Config: cfg, Spec: site.Spec, Dialect: cfg.Dialect(), Scope: site.Env.Scope}}
 	err := cfg.Parse()
 	if err == nil && o.Dialect == dialect.MySQL {
-		o.Catalog, o.hint = catalog.MySQL{}, mysqlHint
+		o.Catalog, o.hint = tableinfo.MySQL{}, mysqlHint
 		o.DB, err = newMySQL(cfg, site)
 	} else if err == nil {
-		o.Catalog, o.hint = catalog.SQLite{}, dialect.SQLiteHint
+		o.Catalog, o.hint = tableinfo.SQLite{}, dialect.SQLiteHint
 		o.DB, err = newSQLite(cfg, site.Spec)
 	}
 

@@ -15,10 +15,10 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/displaced"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/removal"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/rows/deleteguard"
+	"github.com/mqbridge/mqb/internal/rows/displaced"
 )
 
 // Operations of a commit, as errors name them.
@@ -103,8 +103,8 @@ type committer struct {
 }
 
 func newCommitter(d driver, state *sessionState, out *output.Output, claim connectors.Claim) committer {
-	removal.SetDisplaced(&claim.Removals, removal.Displaced(claim.Removals).Of(claim.Leg)) // the tables of a template get this claim
-	return committer{driver: d, state: state, out: out, claim: claim, displaced: removal.Displaced(claim.Removals)}
+	deleteguard.SetDisplaced(&claim.Removals, deleteguard.Displaced(claim.Removals).Of(claim.Leg)) // the tables of a template get this claim
+	return committer{driver: d, state: state, out: out, claim: claim, displaced: deleteguard.Displaced(claim.Removals)}
 }
 
 func (c *committer) newRowEncoder(to *encode.Target) tx.Encoder {

@@ -8,13 +8,13 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/changes"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -147,7 +147,7 @@ func (c *committer) logCreated(sql string, messages *message.Batch) {
 }
 
 // noteTypes tells the user the types of a table whose types the route chooses, after each change.
-func (c *committer) noteTypes(table *catalog.Table) {
+func (c *committer) noteTypes(table *tableinfo.Table) {
 	var columns []string
 	for _, column := range table.Columns {
 		columns = append(columns, strings.TrimSpace(column.Name+" "+column.Type.Column.Native))

@@ -7,10 +7,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/connectors/letter"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/letters"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 )
 
 var (
@@ -95,7 +95,7 @@ func (s *PostgresSink) prepareDeadLetters(ctx context.Context, conn *pgx.Conn) (
 
 func (s *PostgresSink) planDeadLetters(ctx context.Context, conn *pgx.Conn) (plan, error) {
 	op := "look at table " + s.Config.QuotedTable()
-	table, err := catalog.ReadPostgresTable(ctx, conn, s.Config.TableName())
+	table, err := tableinfo.ReadPostgresTable(ctx, conn, s.Config.TableName())
 	if errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable {
 		return plan{}, &missingLetterTable{s.Config.TableName()}
 	}

@@ -10,14 +10,14 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/logging"
+	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 )
 
@@ -97,7 +97,7 @@ func (c *committer) fitTable(ctx context.Context, txn *tx.Txn) (*encode.Target, 
 
 func (c *committer) planTable(ctx context.Context, target *encode.Target, txn *tx.Txn) (_ *create.Plan, err error) {
 	cfg := c.out.Config
-	request := create.Request{Config: cfg, Messages: txn.Messages(), Table: &catalog.Table{}, RouteUID: c.claim.RouteUID}
+	request := create.Request{Config: cfg, Messages: txn.Messages(), Table: &tableinfo.Table{}, RouteUID: c.claim.RouteUID}
 	if c.edits != nil {
 		request.Edits = c.edits.Clone()
 	}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
@@ -57,7 +57,7 @@ func (w *postgresWriter) alterTable(ctx context.Context, plan *create.Plan) ([]s
 	add(w.mark.MarkSQL(), fmt.Sprint("SET LOCAL lock_timeout = ", config.AlterLockTimeout.Milliseconds()))
 	add("SET LOCAL datestyle = ISO", "SET LOCAL extra_float_digits = 3") // for values that become text
 	add("LOCK TABLE " + plan.Table.Name)
-	batch.ExecParams(catalog.ShapeSQL, plan.Table.Shape.CheckArgs(), nil, nil, nil)
+	batch.ExecParams(tableinfo.ShapeSQL, plan.Table.Shape.CheckArgs(), nil, nil, nil)
 	batch.ExecParams("SELECT 1/count(*) FROM ("+w.ownerSQL()+") owner", [][]byte{[]byte(w.claim.Key), []byte(w.claim.Record.Run)}, nil, nil, nil)
 	add(statements...)
 	add("COMMIT")

@@ -5,16 +5,16 @@ import (
 	"database/sql"
 	"errors"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 )
 
 // planList plans each statement of a list.
 func (s *literalSink) planList(ctx context.Context, conn *sql.Conn) (*literalPlan, error) {
-	whole := &literalPlan{table: &catalog.Table{}}
+	whole := &literalPlan{table: &tableinfo.Table{}}
 	for _, stmt := range s.Config.Statements() {
 		listed, err := s.readPlanOf(ctx, conn, stmt)
 		if err == nil && stmt.Table == "" {

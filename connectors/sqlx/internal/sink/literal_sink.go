@@ -11,7 +11,6 @@ import (
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -19,9 +18,10 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/letters"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/lists"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/lists"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // literalSink is the connectors.TxSink of MySQL and SQLite.
@@ -248,7 +248,7 @@ func (p *literalPrepared) Open(ctx context.Context, claim connectors.Claim) (con
 
 // literalPlan says how the rows of a sink become statements.
 type literalPlan struct {
-	table  *catalog.Table
+	table  *tableinfo.Table
 	target *encode.Target // with columns: auto
 	// allowsBulk means that the rows of target may go through LOAD DATA.
 	allowsBulk bool
@@ -256,7 +256,7 @@ type literalPlan struct {
 	list []*literalPlan
 	// The others are for the rows of a statement.
 	stmt      *syntax.Statement
-	types     []catalog.ColumnType
+	types     []tableinfo.ColumnType
 	insertion syntax.Insertion
 	around    []string
 }
@@ -279,7 +279,7 @@ func (s *literalSink) readPlanOf(ctx context.Context, conn *sql.Conn, stmt *synt
 	name := s.Config.TableName()
 	if s.Config.InsertQuery != "" {
 		if name = s.statementTable(stmt); name.Table == "" {
-			return s.planStatement(ctx, conn, stmt, &catalog.Table{})
+			return s.planStatement(ctx, conn, stmt, &tableinfo.Table{})
 		}
 	}
 
@@ -313,7 +313,7 @@ func (s *literalSink) readPlanOf(ctx context.Context, conn *sql.Conn, stmt *synt
 		}
 	}
 
-	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(t.Keys, func(key catalog.UniqueKey) bool { return !key.Generated }) {
+	if strings.Contains(strings.ToUpper(stmt.Tail), "ON DUPLICATE KEY") && !slices.ContainsFunc(t.Keys, func(key tableinfo.UniqueKey) bool { return !key.Generated }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no unique index whose values come from messages, so ON DUPLICATE KEY would never find a row", s.Spec.Name, s.Dialect, t.Name),
 			"CREATE UNIQUE INDEX … ON "+t.Name+" (…)")
 	}
@@ -335,8 +335,8 @@ func (s *literalSink) statementTable(stmt *syntax.Statement) (name dialect.Table
 
 // planStatement lets the server check a statement. It finds the types of its values in the
 // table.
-func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *syntax.Statement, t *catalog.Table) (*literalPlan, error) {
-	plan := &literalPlan{table: t, stmt: stmt, types: catalog.ValueTypes(stmt, t, s.Dialect)}
+func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *syntax.Statement, t *tableinfo.Table) (*literalPlan, error) {
+	plan := &literalPlan{table: t, stmt: stmt, types: tableinfo.ValueTypes(stmt, t, s.Dialect)}
 	plan.insertion, plan.around = syntax.NewInsertion(stmt, s.Dialect)
 	if t.Name != "" && stmt.TakesWholePayload() && !t.HasColumn("payload") {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no column payload", s.Spec.Name, s.Dialect, t.Name),
@@ -352,7 +352,7 @@ func (s *literalSink) planStatement(ctx context.Context, conn *sql.Conn, stmt *s
 }
 
 // planColumns matches the configuration with the table.
-func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalog.Table) (*literalPlan, error) {
+func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *tableinfo.Table) (*literalPlan, error) {
 	target, err := encode.NewTarget(t, s.Config)
 	if err != nil {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: %w", s.Spec.Name, s.Dialect, err), "")
@@ -369,7 +369,7 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalo
 		return plan, s.WrapError("look at table "+t.Name, err)
 	}
 
-	if !slices.ContainsFunc(t.Keys, func(index catalog.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
+	if !slices.ContainsFunc(t.Keys, func(index tableinfo.UniqueKey) bool { return sameColumns(index.Covered, key) }) {
 		return nil, connectors.Permanent(fmt.Errorf("route %s: %s: table %s has no unique index on exactly the key (%s)", s.Spec.Name, s.Dialect, t.Name, strings.Join(key, ", ")),
 			"CREATE UNIQUE INDEX "+s.Dialect.QuoteNames(s.Config.TableName().Table+"_key")+" ON "+t.Name+" ("+s.Dialect.QuoteNames(key...)+")")
 	}
@@ -383,8 +383,8 @@ func (s *literalSink) planColumns(ctx context.Context, conn *sql.Conn, t *catalo
 	return &literalPlan{table: t, target: target}, nil
 }
 
-func hasKey(keys []catalog.UniqueKey, columns []string) bool {
-	return slices.ContainsFunc(keys, func(key catalog.UniqueKey) bool { return sameColumns(key.Columns, columns) })
+func hasKey(keys []tableinfo.UniqueKey, columns []string) bool {
+	return slices.ContainsFunc(keys, func(key tableinfo.UniqueKey) bool { return sameColumns(key.Columns, columns) })
 }
 
 // sameColumns compares names in any order. Columns of MySQL and SQLite ignore case.

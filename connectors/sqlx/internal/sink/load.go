@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/connectors/tx"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
 // A load (load_mode) is a single transaction. Its rows go to the table itself, so that

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/message"
@@ -37,8 +37,8 @@ const (
 //   - tables with AUTO_INCREMENT: LOAD DATA would lock the counter, and leave large gaps in it
 //   - views, which hide such a column
 //   - tables with triggers, whose refusal of a row would cost the connection
-func allowsBulk(ctx context.Context, conn *sql.Conn, t *catalog.Table) (allows bool, err error) {
-	if slices.ContainsFunc(t.Columns, func(column catalog.Column) bool { return !loadsLikeInsert(column.Type.Column) }) {
+func allowsBulk(ctx context.Context, conn *sql.Conn, t *tableinfo.Table) (allows bool, err error) {
+	if slices.ContainsFunc(t.Columns, func(column tableinfo.Column) bool { return !loadsLikeInsert(column.Type.Column) }) {
 		return false, nil
 	}
 

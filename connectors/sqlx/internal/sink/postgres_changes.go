@@ -16,7 +16,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // pipeline is the Queue of PostgreSQL.

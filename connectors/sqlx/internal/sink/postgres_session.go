@@ -7,9 +7,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
@@ -80,7 +80,7 @@ func (s *postgresSession) equip(ctx context.Context, rows int) error {
 		}
 	}
 
-	if err := s.borrowed.Declare(ctx, catalog.ShapeCheck); err != nil {
+	if err := s.borrowed.Declare(ctx, tableinfo.ShapeCheck); err != nil {
 		return err
 	}
 

@@ -12,7 +12,6 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/create"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
@@ -20,10 +19,11 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/letters"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/logging"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/logging"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -123,12 +123,12 @@ type plan struct {
 	list    []plan            // of each statement of a list; the other fields are then empty
 	stmt    *syntax.Statement // nil with columns: auto
 	copy    bool
-	types   []catalog.ColumnType // of the statement's values
+	types   []tableinfo.ColumnType // of the statement's values
 	formats []int16
 	// single is the statement for one row, and result its columns. COPY has neither.
 	single *postgres.Statement
 	result []pgconn.FieldDescription
-	shape  catalog.Shape // of the table that an INSERT writes to
+	shape  tableinfo.Shape // of the table that an INSERT writes to
 }
 
 func (p *postgresPrepared) readTables(ctx context.Context, conn *pgx.Conn) error {
@@ -194,7 +194,7 @@ func (s *PostgresSink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *
 	x := plan{stmt: stmt, copy: copy}
 	if stmt.Table != "" {
 		var err error
-		if x.shape, err = catalog.ReadShape(ctx, conn, stmt.Table); err != nil {
+		if x.shape, err = tableinfo.ReadShape(ctx, conn, stmt.Table); err != nil {
 			return plan{}, s.WrapError(stmt.DescribeLook(stmt.Table), err)
 		}
 	}
@@ -234,7 +234,7 @@ func (s *PostgresSink) planStatement(ctx context.Context, conn *pgx.Conn, stmt *
 	}
 
 	var err error
-	if x.types, err = catalog.ReadValueTypes(ctx, conn, stmt, oids); err != nil {
+	if x.types, err = tableinfo.ReadValueTypes(ctx, conn, stmt, oids); err != nil {
 		return plan{}, s.WrapError("look at the types of the values", err)
 	}
 
@@ -259,7 +259,7 @@ func checkConflictKey(ctx context.Context, conn *pgx.Conn, sql string, types []u
 // missing and has to be created.
 func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.Target, error) {
 	op := "look at table " + s.Config.QuotedTable()
-	table, err := catalog.ReadPostgresTable(ctx, conn, s.Config.TableName())
+	table, err := tableinfo.ReadPostgresTable(ctx, conn, s.Config.TableName())
 	switch {
 	case errors.Is(err, dialect.ErrNoTable) && s.Config.AutoCreateTable:
 		return nil, nil
@@ -270,7 +270,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 	}
 
 	if s.Config.IdentityColumns == "generate" {
-		table.LeaveToServer(func(column catalog.Column) bool { return column.IsIdentity })
+		table.LeaveToServer(func(column tableinfo.Column) bool { return column.IsIdentity })
 	}
 
 	x, err := encode.NewTarget(table, s.Config)
@@ -293,7 +293,7 @@ func (s *PostgresSink) findTarget(ctx context.Context, conn *pgx.Conn) (*encode.
 
 // checkCopy reports at the start why COPY would fail at the first row.
 func (s *PostgresSink) checkCopy(ctx context.Context, conn *pgx.Conn, table string) error {
-	why, err := catalog.CopyObstacle(ctx, conn, table)
+	why, err := tableinfo.CopyObstacle(ctx, conn, table)
 	switch {
 	case err != nil:
 		return s.WrapError("look at table "+table, err)

@@ -13,13 +13,13 @@ import (
 	ckpt "github.com/mqbridge/mqb/checkpoint/postgres"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/apply"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/encode"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
 	"github.com/mqbridge/mqb/internal/hook"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // postgresWriter is the tx.Session of PostgreSQL.
@@ -134,7 +134,7 @@ func (w *postgresWriter) mayRepeat(error) bool { return false }
 // fenceAndCommit needs one round trip, so a process can't freeze between the fence and COMMIT. Within a load, it only
 // keeps the rows. Each check fails with a division by zero.
 func (w *postgresWriter) fenceAndCommit(ctx context.Context, unchecked *tx.Txn, swap *connectors.Swap) error {
-	var shapes []catalog.Shape
+	var shapes []tableinfo.Shape
 	if unchecked != nil {
 		shapes = w.writtenShapes(unchecked)
 	}
@@ -157,7 +157,7 @@ func (w *postgresWriter) fenceAndCommit(ctx context.Context, unchecked *tx.Txn, 
 
 // sendChecks checks the shapes of the tables and the fence, if there is one, and commits. In a load
 // without a fence it only keeps the rows. passed is the number of checks that succeeded.
-func (w *postgresWriter) sendChecks(ctx context.Context, shapes []catalog.Shape, swap *connectors.Swap) (passed int, err error) {
+func (w *postgresWriter) sendChecks(ctx context.Context, shapes []tableinfo.Shape, swap *connectors.Swap) (passed int, err error) {
 	batch := &pgconn.Batch{}
 	for _, shape := range shapes {
 		shape.AddCheck(batch, w.borrowed)
@@ -352,7 +352,7 @@ func (w *postgresWriter) prepareRows(ctx context.Context, n int) error {
 	for n > 0 {
 		k := w.nextRowCount(n)
 		if w.rowStatements[k] == nil {
-			types := slices.Repeat(lists.Map(w.types, func(typ catalog.ColumnType) uint32 { return typ.OID }), k)
+			types := slices.Repeat(lists.Map(w.types, func(typ tableinfo.ColumnType) uint32 { return typ.OID }), k)
 			w.rowStatements[k] = postgres.NewStatement(w.stmt.SqlForRows(k), types, w.result)
 		}
 

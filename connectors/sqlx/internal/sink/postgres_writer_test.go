@@ -6,11 +6,11 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/output"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -27,7 +27,7 @@ func TestMessageIDsOfTwoMemoryTopicsDiffer(t *testing.T) {
 
 		to := &PostgresSink{Postgres: &output.Postgres{Output: output.Output{Config: &config.Endpoint{}}}}
 		claim := connectors.Claim{RouteUID: routeUID, Series: "s1", Partition: connectors.Partition{ID: "n1/0"}}
-		types := []catalog.ColumnType{{OID: pgtype.TextOID, Column: &message.Column{Type: message.TypeText}}}
+		types := []tableinfo.ColumnType{{OID: pgtype.TextOID, Column: &message.Column{Type: message.TypeText}}}
 		w := new(postgresSession).newWriter(to, claim, plan{stmt: stmt, types: types}, nil)
 		enc, _ := w.NewEncoder()
 		got, _, err := enc.AppendRow(nil, batch, 0)

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/connectors/tx"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
 // tableShapes returns the shape of the writer's table, or of each table that a list inserts into.
-func (w *postgresWriter) tableShapes() (shapes []catalog.Shape) {
+func (w *postgresWriter) tableShapes() (shapes []tableinfo.Shape) {
 	if target := w.target.Load(); target != nil {
-		return []catalog.Shape{target.Table.Shape}
+		return []tableinfo.Shape{target.Table.Shape}
 	}
 
 	for _, p := range slices.Concat([]plan{w.plan}, w.list) {
@@ -29,8 +29,8 @@ func (w *postgresWriter) tableShapes() (shapes []catalog.Shape) {
 }
 
 // writtenShapes returns the shapes of all tables that a transaction writes to.
-func (w *postgresWriter) writtenShapes(txn *tx.Txn) []catalog.Shape {
-	var all []catalog.Shape
+func (w *postgresWriter) writtenShapes(txn *tx.Txn) []tableinfo.Shape {
+	var all []tableinfo.Shape
 	if txn.Rows() > 0 {
 		all = w.tableShapes()
 	}
@@ -61,8 +61,8 @@ func (w *postgresWriter) checkShapes(ctx context.Context, txn *tx.Txn) error {
 	return nil
 }
 
-func (w *postgresWriter) checkShape(ctx context.Context, shape catalog.Shape) error {
-	err := w.pg.ExecParams(ctx, catalog.ShapeSQL, shape.CheckArgs(), nil, nil, nil).Read().Err
+func (w *postgresWriter) checkShape(ctx context.Context, shape tableinfo.Shape) error {
+	err := w.pg.ExecParams(ctx, tableinfo.ShapeSQL, shape.CheckArgs(), nil, nil, nil).Read().Err
 	if postgres.Code(err) == postgres.CodeDivisionByZero {
 		return fmt.Errorf("table %s %w", shape.Table, errAltered)
 	}

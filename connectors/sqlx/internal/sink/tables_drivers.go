@@ -8,9 +8,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/internal/tables"
-	"github.com/mqbridge/mqb/connectors/sqlx/internal/catalog"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
+	"github.com/mqbridge/mqb/connectors/sqlx/internal/tableinfo"
 	"github.com/mqbridge/mqb/internal/db/loop"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 )
@@ -19,7 +19,7 @@ import (
 type tableDriver interface {
 	// openTable returns the writer and the output of one table, which share the session of the run.
 	openTable(ctx context.Context, cfg *config.Endpoint, claim connectors.Claim) (*committer, loop.Output, error)
-	lookUpTable(ctx context.Context, name dialect.TableName) (*catalog.Table, error)
+	lookUpTable(ctx context.Context, name dialect.TableName) (*tableinfo.Table, error)
 	// queryPairs returns the rows of a query with two columns of text.
 	queryPairs(ctx context.Context, query string, args ...any) ([][2]string, error)
 }
@@ -74,8 +74,8 @@ func (w *postgresWriter) openTable(ctx context.Context, cfg *config.Endpoint, cl
 	return &table.committer, sink, nil
 }
 
-func (w *postgresWriter) lookUpTable(ctx context.Context, name dialect.TableName) (*catalog.Table, error) {
-	return catalog.ReadPostgresTable(ctx, w.conn, name)
+func (w *postgresWriter) lookUpTable(ctx context.Context, name dialect.TableName) (*tableinfo.Table, error) {
+	return tableinfo.ReadPostgresTable(ctx, w.conn, name)
 }
 
 func (w *postgresWriter) queryPairs(ctx context.Context, query string, args ...any) ([][2]string, error) {
@@ -135,7 +135,7 @@ func (w *literalWriter) openTable(ctx context.Context, cfg *config.Endpoint, cla
 	return &table.committer, sink, nil
 }
 
-func (w *literalWriter) lookUpTable(ctx context.Context, name dialect.TableName) (*catalog.Table, error) {
+func (w *literalWriter) lookUpTable(ctx context.Context, name dialect.TableName) (*tableinfo.Table, error) {
 	return w.sink.Catalog.ReadTable(ctx, w.conn, name)
 }
 

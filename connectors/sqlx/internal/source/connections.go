@@ -9,12 +9,12 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/cause"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // connectInput sets how the source reaches its table.

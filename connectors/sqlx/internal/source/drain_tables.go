@@ -15,7 +15,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/sqlite"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // drainTable is a table whose rows are deleted by their places.

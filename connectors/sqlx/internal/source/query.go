@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/syntax"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/remedy"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/connectors/changes"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // sampledTable is a table that can be split into ranges.

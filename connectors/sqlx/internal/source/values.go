@@ -14,8 +14,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/config"
-	"github.com/mqbridge/mqb/internal/cause"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/failure/cause"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 

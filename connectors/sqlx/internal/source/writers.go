@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/pool"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // writerPoll exceeds the time for which MySQL caches its list of transactions.

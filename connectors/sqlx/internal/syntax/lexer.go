@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 )
 
 // Word is one word of a query, at position [from, to).

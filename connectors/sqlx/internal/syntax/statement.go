@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/connectors/sqlx/internal/dialect"
-	"github.com/mqbridge/mqb/internal/sqllex"
+	"github.com/mqbridge/mqb/internal/text/sqllex"
 	"github.com/mqbridge/mqb/route"
 )
 

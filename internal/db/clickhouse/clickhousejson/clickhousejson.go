@@ -8,20 +8,20 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
 // Encoder writes values for JSONEachRow. It checks them first, because the server refuses
 // little: 256 wraps around in a UInt8, 1960 becomes 1970 in a DateTime, and null becomes 0.
 type Encoder struct {
-	convert.Converter
+	colconv.Converter
 	// IsFromClickHouse means that the native types of the values are those of ClickHouse.
 	IsFromClickHouse bool
 	// Field is the place of the next value in the output of a route. It is nil in a sync.
-	Field *convert.Field
+	Field *colconv.Field
 	Wide  WideTypes
 
 	moments map[string]*clickhouse.MomentParts // by type
@@ -36,7 +36,7 @@ func (w WideTypes) has(column *message.Column) bool {
 	return w.Date32 && base == "Date32" || w.DateTime64 && base == "DateTime64" && column.Scale <= maxScale
 }
 
-func (e *Encoder) fit(value convert.Value, to *message.Column) (convert.Value, error) {
+func (e *Encoder) fit(value colconv.Value, to *message.Column) (colconv.Value, error) {
 	if e.Field == nil {
 		return e.Fit(value, to)
 	}
@@ -48,7 +48,7 @@ func (e *Encoder) fit(value convert.Value, to *message.Column) (convert.Value, e
 const maxDimensions = 32
 
 // AppendValue appends a value for a column, or for an element of it at a depth.
-func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Column, depth int) ([]byte, error) {
+func (e *Encoder) AppendValue(dst []byte, value colconv.Value, to *message.Column, depth int) ([]byte, error) {
 	if value.Type == message.TypeBits && to.Type == message.TypeText && to.Size == 0 {
 		return AppendString(dst, value.Text), nil // there is no type for bits, and the inputs spell them differently
 	}
@@ -64,7 +64,7 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 	case err != nil:
 		return dst, err
 	case fitted.IsNull() && !to.Nullable && e.OnInexact != "round":
-		return dst, &convert.RefusalError{
+		return dst, &colconv.RefusalError{
 			Reason: "is null, which " + to.Native + " would store as its default", IsInexact: true,
 			Remedy: "make the column Nullable, give it a DEFAULT, or set on_inexact: round",
 		}
@@ -79,13 +79,13 @@ func (e *Encoder) AppendValue(dst []byte, value convert.Value, to *message.Colum
 	switch to.Type {
 	case message.TypeBool, message.TypeInt, message.TypeDecimal, message.TypeFloat, message.TypeArray:
 		if fitted.Type != to.Type {
-			return dst, convert.Unfit(value, to)
+			return dst, colconv.Unfit(value, to)
 		}
 	case message.TypeDate, message.TypeInstant:
 		return e.appendMoment(dst, fitted, to)
 	case message.TypeTime:
 		if whole, _, _ := bytes.Cut(bytes.TrimPrefix(fitted.Text, []byte("-")), []byte(".")); len(whole) > len("59") && jsontext.IsNumber(fitted.Text) {
-			return dst, fmt.Errorf("%w; write times as hh:mm:ss", convert.Unfit(value, to))
+			return dst, fmt.Errorf("%w; write times as hh:mm:ss", colconv.Unfit(value, to))
 		}
 	}
 
@@ -119,7 +119,7 @@ func checkUnits(from, to *message.Column) error {
 }
 
 // IsNull reports whether a value is NULL for a column, as an empty cell is unless the column has text.
-func (e *Encoder) IsNull(value convert.Value, to *message.Column) bool {
+func (e *Encoder) IsNull(value colconv.Value, to *message.Column) bool {
 	if len(bytes.TrimSpace(value.Text)) > 0 {
 		return false
 	}
@@ -129,7 +129,7 @@ func (e *Encoder) IsNull(value convert.Value, to *message.Column) bool {
 }
 
 // stringColumn returns what a String or FixedString is for a value. They hold bytes, whether text or not.
-func stringColumn(to *message.Column, value convert.Value) message.Column {
+func stringColumn(to *message.Column, value colconv.Value) message.Column {
 	column := *to
 	if to.Size > 0 || value.Type == message.TypeBytes {
 		column.Type, column.Padded = message.TypeBytes, to.Size > 0
@@ -200,7 +200,7 @@ func TimeRange(column *message.Column) (first, last int64) {
 
 // appendMoment appends a date or a time. The server would move one outside the range of its type to the
 // end of that range.
-func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+func (e *Encoder) appendMoment(dst []byte, value colconv.Value, to *message.Column) ([]byte, error) {
 	if value.Type == message.TypeUnknown {
 		return e.appendSinceEpoch(dst, value, to)
 	}
@@ -209,7 +209,7 @@ func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Colu
 	at, _ := moment.Time()
 	isOwn := e.IsFromClickHouse && value.From != nil && value.From.Native == to.Native // newer servers have wider ranges
 	if first, last := TimeRange(to); !isOwn && (at.Unix() < first || at.Unix() > last) && !e.Wide.has(to) {
-		return dst, convert.Unfit(value, to)
+		return dst, colconv.Unfit(value, to)
 	}
 
 	dst = append(append(dst, '"'), value.Text...)
@@ -222,12 +222,12 @@ func (e *Encoder) appendMoment(dst []byte, value convert.Value, to *message.Colu
 
 // appendSinceEpoch appends a number of days or seconds since 1970. A whole number that is too large for
 // seconds counts the ticks of a DateTime64.
-func (e *Encoder) appendSinceEpoch(dst []byte, value convert.Value, to *message.Column) ([]byte, error) {
+func (e *Encoder) appendSinceEpoch(dst []byte, value colconv.Value, to *message.Column) ([]byte, error) {
 	whole, fraction, _ := bytes.Cut(value.Text, []byte("."))
 	first, last := TimeRange(to)
 	if len(fraction) == 0 && len(whole) > max(to.Scale, len("10413792000")) {
 		if mayCountLongerTicks(whole, to.Scale) {
-			return dst, convert.UnclearTime(value, to)
+			return dst, colconv.UnclearTime(value, to)
 		}
 
 		whole, fraction = whole[:len(whole)-to.Scale], whole[len(whole)-to.Scale:]
@@ -242,14 +242,14 @@ func (e *Encoder) appendSinceEpoch(dst []byte, value convert.Value, to *message.
 	switch fraction = bytes.TrimRight(fraction, "0"); {
 	case err != nil || seconds < first || seconds > last || len(bytes.Trim(fraction, "0123456789")) > 0 || whole[0] == '-' && len(fraction) > 0:
 		if jsontext.IsNumber(value.Text) {
-			return dst, convert.UnclearTime(value, to)
+			return dst, colconv.UnclearTime(value, to)
 		}
 
-		return dst, fmt.Errorf("%w; write times as YYYY-MM-DD hh:mm:ss", convert.Unfit(value, to))
+		return dst, fmt.Errorf("%w; write times as YYYY-MM-DD hh:mm:ss", colconv.Unfit(value, to))
 	case len(value.Text) == len("20240131") && isCompactDate(number):
-		return dst, convert.UnclearTime(value, to)
+		return dst, colconv.UnclearTime(value, to)
 	case len(fraction) > to.Scale && e.OnInexact != "round":
-		return dst, convert.Inexact(value, to)
+		return dst, colconv.Inexact(value, to)
 	case to.Type == message.TypeDate:
 		return append(time.Unix(seconds, 0).UTC().AppendFormat(append(dst, '"'), time.DateOnly), '"'), nil
 	}

@@ -3,9 +3,9 @@ package clickhousejson
 import (
 	"bytes"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db/clickhouse"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -48,7 +48,7 @@ func hasUnits(column *message.Column) bool {
 func (e *Encoder) appendPart(dst, text []byte, part *clickhouse.MomentParts) (_ []byte, err error) {
 	switch {
 	case part != nil && part.Column != nil && jsontext.IsNumber(text):
-		var number convert.Value
+		var number colconv.Value
 		if number, err = e.Read(text, nil); err != nil {
 			return dst, err
 		}

@@ -7,15 +7,15 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/jsontext"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 )
 
 // Cast implements db.Caster.
-func (*source) Cast(_ context.Context, column *db.Column, value convert.Value) ([]byte, error) {
+func (*source) Cast(_ context.Context, column *db.Column, value colconv.Value) ([]byte, error) {
 	text, fits := value.Text, value.Type != message.TypeUnknown
 
 	switch column.Type {
@@ -34,7 +34,7 @@ func (*source) Cast(_ context.Context, column *db.Column, value convert.Value) (
 	case message.TypeBytes:
 		text = base64.StdEncoding.AppendEncode(nil, text)
 	case message.TypeUUID:
-		_, fits = convert.ParseUUID(text)
+		_, fits = colconv.ParseUUID(text)
 	case message.TypeOther: // such as inet6, which only the target checks
 		fits = true
 	case message.TypeText:

@@ -10,8 +10,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // Errors of the server for missing privileges.

@@ -12,7 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // EntryKind says what an Entry means.

@@ -9,7 +9,7 @@ import (
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/message"
 )
 

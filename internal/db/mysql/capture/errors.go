@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // Reporter gives errors their class, and the words of one reader.

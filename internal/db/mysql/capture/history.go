@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // CheckMark makes sure that the server has the very transaction of a mark, and so all before it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // Ordered is a table with an order of its rows. A key has a binlog.Row.SortValue for the name of each column.

@@ -8,7 +8,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 var report = Reporter{

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/panics"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // tailLinger is how long a Tail keeps its session after the last call.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // keySettings make a server refuse to drop a primary key.

@@ -7,14 +7,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/mqbridge/mqb/internal/convert"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
 // Cast implements db.Caster. Only the server knows all types, and the checks of domains.
-func (s *source) Cast(ctx context.Context, column *db.Column, value convert.Value) (cast []byte, err error) {
+func (s *source) Cast(ctx context.Context, column *db.Column, value colconv.Value) (cast []byte, err error) {
 	const dataException, violatedConstraint, syntaxError = "22", "23", "42601"
 
 	text := string(value.Text)

@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/restore"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 var _ db.Surveyor = (*source)(nil)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"github.com/mqbridge/mqb/internal/convert"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
 
 // Codec writes values of one type in PostgreSQL's binary format. This saves the server most of
@@ -94,7 +94,7 @@ func (c Codec) Append(dst, v []byte) (out []byte, ok bool) {
 		days, ok := ParseDate(v)
 		return binary.BigEndian.AppendUint32(append(dst, 0, 0, 0, 4), uint32(days)), ok
 	case UUID:
-		id, ok := convert.ParseUUID(v)
+		id, ok := colconv.ParseUUID(v)
 		return append(append(dst, 0, 0, 0, 16), id[:]...), ok
 	}
 
@@ -160,7 +160,7 @@ const (
 )
 
 // ParseTimestamp parses 2006-01-02T15:04:05[.999999][Z|+00|±07:00], or with a space instead
-// of the T. zone reports whether it has a time zone. It is faster than package convert, and
+// of the T. zone reports whether it has a time zone. It is faster than package colconv, and
 // FuzzBinaryValues checks that both read the same.
 func ParseTimestamp(v []byte) (micros int64, zone, ok bool) {
 	if len(v) < 19 || v[10] != 'T' && v[10] != ' ' || v[13] != ':' || v[16] != ':' {

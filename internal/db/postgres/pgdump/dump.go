@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/wait"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
 // Login says how to reach a database.

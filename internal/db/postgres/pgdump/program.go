@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // Program is a pg_dump with the pg_restore beside it.

@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgdump"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // stepSettings leave the flush to the commit that ends the handover. A function may name what comes after it.

@@ -15,8 +15,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgdump"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
-	"github.com/mqbridge/mqb/internal/fault"
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // dump ties the entries of pg_dump to the objects of the source.

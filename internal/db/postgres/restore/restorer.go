@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/schema"
-	"github.com/mqbridge/mqb/internal/fault"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
 // Restorer implements db.Finisher and db.Preparer for db.Handover.IsFull.

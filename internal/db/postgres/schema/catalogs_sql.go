@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/mqbridge/mqb/internal/lists"
+	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
 // objectsSQL lists the objects of all catalogs. It looks up their details in scalar subqueries, which use an index even

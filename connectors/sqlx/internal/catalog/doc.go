@@ -1,2 +1,0 @@
-// Package catalog describes the table of an output as its encoders need it, and notices when it is altered.
-package catalog

@@ -1,0 +1,176 @@
+package sqltarget
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/failure/fault"
+)
+
+// The state table has a row for each item of each sync. The row with the empty name is the fence. It has the term.
+var stateTable = db.Name{Table: db.StateTable}
+
+// findStateTable reports whether the state table exists.
+func (s *Session) findStateTable(ctx context.Context) (bool, error) {
+	if s.hasStateTable {
+		return true, nil
+	}
+
+	existing, err := s.db.ReadTable(ctx, stateTable)
+	s.hasStateTable = existing != nil
+	return s.hasStateTable, err
+}
+
+func (s *Session) ownRows() string { return " WHERE sync = " + s.QuoteText(s.Sync) }
+
+// SelectTerm returns the query for the term.
+func (s *Session) SelectTerm() string {
+	return "SELECT term FROM " + db.StateTable + s.ownRows() + " AND name = ''"
+}
+
+// State implements db.Session.
+func (s *Session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
+	term, items, err = s.ReadState(ctx, names)
+	return term, items, s.Wrap(err, "read table", stateTable)
+}
+
+// ReadState is State with the errors of the driver.
+func (s *Session) ReadState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
+	items = map[string][]byte{}
+	if exists, err := s.findStateTable(ctx); !exists {
+		return 0, items, err
+	}
+
+	query := "SELECT name, term, value FROM " + db.StateTable + s.ownRows()
+	if len(names) > 0 {
+		query += " AND name IN ('', " + JoinEach(names, ", ", s.QuoteText) + ")"
+	}
+
+	rows, err := s.db.Query(ctx, stateTable, query)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		var name, value string
+		var rowTerm uint64
+		if err := rows.Scan(&name, &rowTerm, &value); err != nil {
+			return 0, nil, err
+		}
+
+		if name == "" {
+			term = rowTerm
+		} else {
+			items[name] = []byte(value)
+		}
+	}
+
+	return term, items, rows.Err()
+}
+
+// Commit implements db.Session.
+func (s *Session) Commit(ctx context.Context, update db.Update) error {
+	err := s.writeState(ctx, update)
+	if err == nil {
+		err = s.db.End(ctx, "COMMIT")
+	}
+
+	if errors.Is(err, checkpoint.ErrFenced) { // the new owner may be waiting for our locks
+		_ = s.Rollback(ctx)
+	}
+
+	return s.Wrap(err, "commit", db.Name{})
+}
+
+func (s *Session) writeState(ctx context.Context, update db.Update) error {
+	if update.Term == 0 && !update.IsClaim && len(update.Items) == 0 {
+		return nil
+	}
+
+	exists, err := s.findStateTable(ctx)
+	if err == nil && !exists {
+		err = s.db.CreateStateTable(ctx)
+	}
+
+	if err != nil {
+		return err
+	}
+
+	// All sessions lock the fence first, and then the items by name, so they can't deadlock.
+	if err := s.passFence(ctx, update); err != nil {
+		return err
+	}
+
+	return s.writeItems(ctx, update.Items)
+}
+
+func (s *Session) passFence(ctx context.Context, update db.Update) (err error) {
+	isHeld := true
+	switch {
+	case update.IsClaim && update.Term == 0:
+		err = s.Exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.Sync)+", '', 1, '')")
+		if s.db.IsConflict(err) {
+			isHeld, err = false, nil
+		}
+	case update.IsClaim:
+		var matched int64
+		matched, err = s.db.Write(ctx, "UPDATE "+db.StateTable+" SET term = term + 1"+s.ownRows()+" AND name = '' AND term = "+strconv.FormatUint(update.Term, 10))
+		isHeld = matched == 1
+	case update.Term != 0:
+		var term uint64
+		term, err = s.db.LockTerm(ctx)
+		isHeld = term == update.Term
+	}
+
+	if err == nil && !isHeld {
+		return FencedError(update.Term)
+	}
+
+	return err
+}
+
+// FencedError says that a term has ended.
+func FencedError(term uint64) error {
+	return fmt.Errorf("%w: another run of the sync has followed term %d", checkpoint.ErrFenced, term)
+}
+
+func (s *Session) writeItems(ctx context.Context, items map[string][]byte) error {
+	names := slices.Sorted(maps.Keys(items))
+	removals := batch{session: s, head: "DELETE FROM " + db.StateTable + s.ownRows() + " AND name IN (", separator: ",", tail: ")", maxItems: maxKeysInList}
+	for _, name := range names {
+		if items[name] != nil {
+			continue
+		}
+
+		if err := removals.add(ctx, []byte(s.QuoteText(name))); err != nil {
+			return err
+		}
+	}
+
+	if err := removals.flush(ctx); err != nil {
+		return err
+	}
+
+	upserts := batch{session: s, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: s.OnConflict([]string{"sync", "name"}, []string{"value"})}
+	for _, name := range names {
+		if items[name] == nil {
+			continue
+		}
+
+		s.item = append(s.AppendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.QuoteText(s.Sync), s.QuoteText(name)), items[name]), ')')
+		if err := upserts.add(ctx, s.item); errors.Is(err, errTooLarge) {
+			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.item)), "raise max_allowed_packet")
+		} else if err != nil {
+			return err
+		}
+	}
+
+	return upserts.flush(ctx)
+}
