@@ -96,12 +96,6 @@ type decoder struct {
 	copiedNodes int
 	// outputKeys are those of the route being decoded.
 	outputKeys []outputKey
-	// strict: endpoints of URIs refuse records that don't match their columns.
-	strict bool
-	// inDeadLetters: the URI is that of Copy.DeadLetters.
-	inDeadLetters bool
-	// createsTables is Copy.Create.
-	createsTables bool
 	// withoutValue has the places, as line and column, whose variable is not set.
 	withoutValue map[[2]int]bool
 	// secrets are the references of the route being decoded. secretValues is nil if they aren't read.

@@ -13,7 +13,7 @@ import (
 // decodeEndpoint decodes one side of a route: a mapping with one endpoint and optional
 // middlewares, or only a name.
 func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
-	d.parseStructured(n)
+	n.parseStructured()
 	if n.findEntry("ref") != nil {
 		if !d.resolveReference(n, side, path) {
 			return Endpoint{}
@@ -73,7 +73,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 		case ep == nil && (known || len(n.entries) == siblings+1):
 			ep = e
 		case ep == nil:
-			d.failUnknownType(e, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(d.endpointNames(side), stepsKey, middlewaresKey)))
+			d.failUnknownType(e, joinPath(path, e.key), "unknown endpoint", didYouMean(e.key, append(endpointNames(d.types, side), stepsKey, middlewaresKey)))
 		case known:
 			d.failAt(e.line, e.col, joinPath(path, e.key), fmt.Sprintf("a second endpoint beside %q", ep.key), "an endpoint is one name, with steps beside it")
 		default:
@@ -84,7 +84,7 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 	var out Endpoint
 	if ep == nil {
 		if len(n.entries) == siblings {
-			d.fail(n, path, "needs the name of an endpoint", "one of "+strings.Join(d.endpointNames(side), ", "))
+			d.fail(n, path, "needs the name of an endpoint", "one of "+strings.Join(endpointNames(d.types, side), ", "))
 		}
 	} else {
 		out = d.endpointConfig(ep, side, path)
@@ -105,9 +105,9 @@ func (d *decoder) decodeEndpoint(n *node, side Side, path string) Endpoint {
 }
 
 // endpointNames lists the endpoints for a side.
-func (d *decoder) endpointNames(side Side) []string {
-	return slices.DeleteFunc(slices.Clone(d.types.EndpointNames()), func(name string) bool {
-		t, _ := d.types.Endpoint(name)
+func endpointNames(types Types, side Side) []string {
+	return slices.DeleteFunc(slices.Clone(types.EndpointNames()), func(name string) bool {
+		t, _ := types.Endpoint(name)
 		return side == Input && t.Source == nil || side == Output && t.Sink == nil
 	})
 }
@@ -118,14 +118,14 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 	t, ok := d.types.Endpoint(e.key)
 	switch {
 	case !ok && slices.Contains(unbuiltEndpoints, e.key):
-		d.failUnknownType(e, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(d.endpointNames(side), ", "))
+		d.failUnknownType(e, path, fmt.Sprintf("endpoint %q is not built yet", e.key), "built are "+strings.Join(endpointNames(d.types, side), ", "))
 		return out
 	case !ok, e.key == OutboxType:
-		names := d.endpointNames(side)
+		names := endpointNames(d.types, side)
 		d.failUnknownType(e, path, "unknown endpoint", cmp.Or(didYouMean(e.key, append(names, unbuiltEndpoints...)), "one of "+strings.Join(names, ", ")))
 		return out
 	case side == Input && t.Source == nil, side == Output && t.Sink == nil:
-		d.failAt(e.line, e.col, path, fmt.Sprintf("%q cannot be an %s", e.key, side), "one of "+strings.Join(d.endpointNames(side), ", "))
+		d.failAt(e.line, e.col, path, fmt.Sprintf("%q cannot be an %s", e.key, side), "one of "+strings.Join(endpointNames(d.types, side), ", "))
 		return out
 	}
 
@@ -145,7 +145,7 @@ func (d *decoder) endpointConfig(e *entry, side Side, path string) Endpoint {
 }
 
 func (d *decoder) decodeMiddlewares(n *node, side Side, path string) []Middleware {
-	d.parseStructured(n)
+	n.parseStructured()
 	n.numberedToList()
 	if n.kind == nullNode {
 		return nil
@@ -256,7 +256,7 @@ func (d *decoder) decodeConfig(e *entry, config any, side Side, path string, res
 	d.side = side
 
 	if _, scalar := config.(ScalarConfig); !scalar {
-		d.parseStructured(e.value)
+		e.value.parseStructured()
 	}
 
 	if _, isDLQ := config.(DeadLetterer); isDLQ {

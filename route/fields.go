@@ -239,7 +239,7 @@ func (d *decoder) decodeStruct(n *node, v reflect.Value, path string, reserved, 
 // decodeField is decodeValue, but also takes a list for a text with a separator.
 func (d *decoder) decodeField(n *node, v reflect.Value, f field, path, key string) {
 	if f.separator != "" && strings.HasPrefix(n.text, "[") {
-		d.parseStructured(n)
+		n.parseStructured()
 	}
 
 	if f.separator == "" || n.kind != sequenceNode {
@@ -350,7 +350,7 @@ func (d *decoder) decodeValue(n *node, v reflect.Value, path, key string) {
 
 	switch v.Kind() {
 	case reflect.Struct, reflect.Map, reflect.Slice, reflect.Array, reflect.Interface:
-		d.parseStructured(n)
+		n.parseStructured()
 	}
 
 	needsMapping := v.Type() == orderedType || v.Kind() == reflect.Struct || v.Kind() == reflect.Map

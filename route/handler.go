@@ -21,7 +21,7 @@ func handlerNames(types Types) []string {
 
 // decodeHandler adds the handler of a route to its input, as the middleware that runs last.
 func (d *decoder) decodeHandler(n *node, input *Endpoint) {
-	d.parseStructured(n)
+	n.parseStructured()
 
 	var named *entry
 	switch {

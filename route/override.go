@@ -189,7 +189,7 @@ func (d *decoder) setPath(n *node, path []string, value *node, field string) {
 	index, err := strconv.Atoi(part)
 	numeric := err == nil && index >= 0
 
-	d.parseStructured(n)
+	n.parseStructured()
 	switch n.kind {
 	case nullNode:
 		*n = node{kind: mappingNode, line: value.line}
@@ -240,12 +240,12 @@ func (d *decoder) setPath(n *node, path []string, value *node, field string) {
 
 // parseStructured parses text from outside the file if its field takes a list or a
 // mapping. The text is JSON or YAML in one line.
-func (d *decoder) parseStructured(n *node) {
+func (n *node) parseStructured() {
 	if n.kind != scalarNode || n.line >= 0 || !strings.HasPrefix(n.text, "{") && !strings.HasPrefix(n.text, "[") {
 		return
 	}
 
-	inner := decoder{file: d.origins[-n.line-1]}
+	var inner decoder
 	parsed := inner.parseYAML([]byte(n.text))
 	if len(inner.errs) > 0 || parsed == nil {
 		return // it stays text, which its field refuses

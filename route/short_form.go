@@ -1,9 +1,6 @@
 package route
 
-import (
-	"reflect"
-	"strings"
-)
+import "reflect"
 
 // shortField returns the field that may stand for its whole config.
 func shortField(config reflect.Type) (f field, ok bool) {
@@ -33,7 +30,7 @@ func isShortForm(n *node, config reflect.Type) bool {
 // decodeShort decodes a config for which isShortForm is true.
 func (d *decoder) decodeShort(n *node, config reflect.Value, path string) {
 	for _, e := range n.entries {
-		d.parseStructured(e.value)
+		e.value.parseStructured()
 	}
 
 	f, _ := shortField(config.Type())
@@ -45,31 +42,6 @@ func (d *decoder) decodeShort(n *node, config reflect.Value, path string) {
 	if f.public {
 		n.unmask()
 	}
-}
-
-// shortFieldOf is shortField for a middleware.
-func (d *decoder) shortFieldOf(name string) (f field, ok bool) {
-	t, ok := d.types.Middleware(name)
-	if !ok {
-		return f, false
-	}
-
-	return shortField(reflect.TypeOf(t.NewConfig()).Elem())
-}
-
-// shortQuery reads the query of a URI, whose first value needs no key: card,phone&keep_last=4. A dot in a key
-// doesn't nest, since the keys of a free mapping are paths.
-func (d *decoder) shortQuery(short field, query string, line int) *node {
-	if first, _, _ := strings.Cut(query, "&"); short.typ != orderedType && !strings.Contains(first, "=") {
-		query = short.name + "=" + query
-	}
-
-	config := &node{kind: mappingNode, line: line}
-	for key, value := range queryParameters(query) {
-		d.addParameter(config, d.uriValue(key, line), textNode(d.uriValue(value, line), line))
-	}
-
-	return config
 }
 
 // unmask shows the values in n that were taken for secrets because of the name before them.

@@ -55,7 +55,7 @@ func (d *decoder) mergeLists(reference, publisher *node, side Side, path string)
 	}
 
 	for _, list := range []*node{outer.value, inner.value} {
-		d.parseStructured(list)
+		list.parseStructured()
 		list.numberedToList()
 	}
 

@@ -50,16 +50,18 @@ const (
 
 // Spec builds and decodes the route. The error is an Errors.
 func (c Copy) Spec(types Types) (*Spec, error) {
-	d := &decoder{file: "copy", types: types, opts: Options{LookupEnv: c.LookupEnv}, strict: c.Strict, createsTables: c.Create}
+	d := &decoder{file: "copy", types: types, opts: Options{LookupEnv: c.LookupEnv}}
+	uris := &uriParser{types: types, lookupEnv: c.LookupEnv, report: d.failAt, strict: c.Strict, createsTables: c.Create}
+
 	source, destination := d.addOrigin(sourceName), d.addOrigin(destinationName)
 	flags := d.addOrigin("copy")
-	input, output := d.parseURI(c.Source, Input, source), d.parseURI(c.Destination, Output, destination)
+	input, output := uris.parseURI(c.Source, Input, source), uris.parseURI(c.Destination, Output, destination)
 	if c.Filter != "" {
 		appendStep(input, mappingOf(filterShorthand, textNode(c.Filter, d.addOrigin("--filter"))))
 	}
 
 	if c.DeadLetters != "" {
-		d.deadLetters(output, c.DeadLetters)
+		uris.deadLetters(output, c.DeadLetters, d.addOrigin(lettersName))
 	}
 
 	if len(d.errs) == 0 {
@@ -87,10 +89,31 @@ func (c Copy) Spec(types Types) (*Spec, error) {
 	return d.routes[0], nil
 }
 
+// uriParser turns the URIs of one Copy into the nodes that a file would have.
+type uriParser struct {
+	types     Types
+	lookupEnv LookupEnv
+	// report takes each mistake, and failures counts them.
+	report   func(line, col int, field, msg, hint string)
+	failures int
+
+	// strict: endpoints refuse records that don't match their columns.
+	strict bool
+	// createsTables is Copy.Create.
+	createsTables bool
+	// inDeadLetters: the URI is Copy.DeadLetters.
+	inDeadLetters bool
+}
+
+func (p *uriParser) fail(line int, field, msg, hint string) {
+	p.failures++
+	p.report(line, 0, field, msg, hint)
+}
+
 // deadLetters adds a dlq to the steps of an output.
-func (d *decoder) deadLetters(output *node, uri string) {
-	d.strict, d.inDeadLetters = false, true
-	endpoint := d.parseURI(uri, Output, d.addOrigin(lettersName))
+func (p *uriParser) deadLetters(output *node, uri string, line int) {
+	p.strict, p.inDeadLetters = false, true
+	endpoint := p.parseURI(uri, Output, line)
 	appendStep(output, mappingOf(dlqShorthand, mappingOf("endpoint", endpoint)))
 }
 
@@ -148,20 +171,20 @@ var (
 )
 
 // parseURI makes the node of an endpoint with its middlewares.
-func (d *decoder) parseURI(text string, side Side, line int) *node {
+func (p *uriParser) parseURI(text string, side Side, line int) *node {
 	out := &node{kind: mappingNode, line: line}
 	if !utf8.ValidString(text) {
-		d.failAt(line, 0, "", "is not UTF-8", "")
+		p.fail(line, "", "is not UTF-8", "")
 		return out
 	}
 
 	text, stages := splitMiddlewares(text)
-	if e, ok := d.uriEndpoint(text, side, line); ok {
+	if e, ok := p.uriEndpoint(text, side, line); ok {
 		out.entries = append(out.entries, e)
 	}
 
 	for _, stage := range stages {
-		appendStep(out, d.uriMiddleware(stage, line))
+		appendStep(out, p.uriMiddleware(stage, line))
 	}
 
 	return out
@@ -177,30 +200,55 @@ func splitMiddlewares(text string) (endpoint string, stages []string) {
 	return parts[0], parts[1:]
 }
 
-func (d *decoder) uriMiddleware(text string, line int) *node {
+func (p *uriParser) uriMiddleware(text string, line int) *node {
 	name, query, _ := strings.Cut(text, "?")
 	config := &node{line: line}
-	short, isShort := d.shortFieldOf(name)
+	short, isShort := p.shortFieldOf(name)
 	switch {
 	case query == "":
 	case isShort:
-		config = d.shortQuery(short, query, line)
-	case d.takesText(name, query):
-		config.kind, config.text, config.replaced = scalarNode, d.uriValue(query, line), true
+		config = p.shortQuery(short, query, line)
+	case p.takesText(name, query):
+		config.kind, config.text, config.replaced = scalarNode, p.uriValue(query, line), true
 	default:
 		config.kind = mappingNode
 		for key, value := range queryParameters(query) {
-			d.setParameter(config, key, value, line)
+			p.setParameter(config, key, value, line)
 		}
 	}
 
 	return mappingOf(name, config)
 }
 
+// shortFieldOf is shortField for a middleware.
+func (p *uriParser) shortFieldOf(name string) (f field, ok bool) {
+	t, ok := p.types.Middleware(name)
+	if !ok {
+		return f, false
+	}
+
+	return shortField(reflect.TypeOf(t.NewConfig()).Elem())
+}
+
+// shortQuery reads the query of a URI, whose first value needs no key: card,phone&keep_last=4. A dot in a key
+// doesn't nest, since the keys of a free mapping are paths.
+func (p *uriParser) shortQuery(short field, query string, line int) *node {
+	if first, _, _ := strings.Cut(query, "&"); short.typ != orderedType && !strings.Contains(first, "=") {
+		query = short.name + "=" + query
+	}
+
+	config := &node{kind: mappingNode, line: line}
+	for key, value := range queryParameters(query) {
+		p.addParameter(config, p.uriValue(key, line), textNode(p.uriValue(value, line), line))
+	}
+
+	return config
+}
+
 // takesText reports whether the text after the name of a middleware is an expression or
 // a template, not a list of keys.
-func (d *decoder) takesText(name, query string) bool {
-	t, known := d.types.Middleware(name)
+func (p *uriParser) takesText(name, query string) bool {
+	t, known := p.types.Middleware(name)
 	if !known {
 		return false
 	}
@@ -227,9 +275,9 @@ func keysOf(t reflect.Type) (keys []string) {
 	return keys
 }
 
-func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
+func (p *uriParser) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	refuse := func(msg, hint string) (entry, bool) {
-		d.failAt(line, 0, "", msg, hint)
+		p.fail(line, "", msg, hint)
 		return entry{}, false
 	}
 	if text == "" {
@@ -239,10 +287,10 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	config := &node{kind: mappingNode, line: line}
 	set := func(key, value string) {
 		if value != "" {
-			d.setParameter(config, key, value, line)
+			p.setParameter(config, key, value, line)
 		}
 	}
-	schemes := schemesOf(d.types)
+	schemes := schemesOf(p.types)
 	m := schemePattern.FindStringSubmatch(text)
 	if m == nil {
 		s, ok := schemes[pathScheme]
@@ -254,11 +302,11 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 		// file: URIs.
 		path, query, _ := strings.Cut(text, "?")
 		for key, value := range queryParameters(query) {
-			d.setParameter(config, key, value, line)
+			p.setParameter(config, key, value, line)
 		}
 
-		config.entries = append(config.entries, entry{key: "path", line: line, value: textNode(d.expandVariables(path, line), line)})
-		return d.completeURI(s.endpoint, config, side), true
+		config.entries = append(config.entries, entry{key: "path", line: line, value: textNode(p.expandVariables(path, line), line)})
+		return p.completeURI(s.endpoint, config, side), true
 	}
 
 	name := strings.ToLower(m[1])
@@ -270,14 +318,14 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	}
 
 	if composedHints[name] != "" && side == Output && rest == "" {
-		return d.composedURI(name, query, line)
+		return p.composedURI(name, query, line)
 	}
 
 	s, built := schemes[name]
 	switch {
 	case built:
 	case slices.Contains(unbuiltEndpoints, name):
-		return refuse(fmt.Sprintf("endpoint %q is not built yet", name), "built are "+strings.Join(d.endpointNames(side), ", "))
+		return refuse(fmt.Sprintf("endpoint %q is not built yet", name), "built are "+strings.Join(endpointNames(p.types, side), ", "))
 	default:
 		return refuse(fmt.Sprintf("unknown scheme %q", name), cmp.Or(didYouMean(name, slices.Sorted(maps.Keys(schemes))), "a file with a colon in its name is written with ./ before it"))
 	}
@@ -286,10 +334,10 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	case u.Path != u.Host && loginLikePort.MatchString(":"+rest):
 		return refuse(unescapedLogin, unescapedLoginHint) // the rest of a password would become a topic
 	case u.Driver && u.Path != "" && authority != "":
-		query = d.driverURL(config, s.endpoint, text[:len(m[0])]+"//"+authority, query, line)
+		query = p.driverURL(config, s.endpoint, text[:len(m[0])]+"//"+authority, query, line)
 		set(u.Path, strings.TrimPrefix(path, "/"))
 	case u.Driver && rest != "":
-		query = d.driverURL(config, s.endpoint, text[:len(m[0])]+rest, query, line)
+		query = p.driverURL(config, s.endpoint, text[:len(m[0])]+rest, query, line)
 	case u.Host != "" && u.Host == u.Path:
 		set(u.Host, authority+path)
 	case u.Host != "":
@@ -304,16 +352,16 @@ func (d *decoder) uriEndpoint(text string, side Side, line int) (entry, bool) {
 	}
 
 	for key, value := range queryParameters(query) {
-		d.setParameter(config, key, value, line)
+		p.setParameter(config, key, value, line)
 	}
 
-	return d.completeURI(s.endpoint, config, side), true
+	return p.completeURI(s.endpoint, config, side), true
 }
 
 // driverURL sets url to the URL for the driver, and returns the parameters that are
 // keys of the endpoint. It refuses misspelled keys, because the driver would treat them
 // as its own options.
-func (d *decoder) driverURL(config *node, t EndpointType, base, query string, line int) (ours string) {
+func (p *uriParser) driverURL(config *node, t EndpointType, base, query string, line int) (ours string) {
 	var own []string
 	if typ := reflect.TypeOf(t.NewConfig()).Elem(); typ.Kind() == reflect.Struct {
 		own = keysOf(typ)
@@ -330,7 +378,7 @@ func (d *decoder) driverURL(config *node, t EndpointType, base, query string, li
 		case key == "sv": // the version of an Azure signature, not a misspelled csv
 			theirs = append(theirs, pair)
 		case nearestWord(key, own) != "" && !strings.HasPrefix(key, "ssl"): // sslpassword is not a misspelled password
-			d.failAt(line, 0, "", fmt.Sprintf("unknown key %q", key), didYouMean(key, own))
+			p.fail(line, "", fmt.Sprintf("unknown key %q", key), didYouMean(key, own))
 		default:
 			theirs = append(theirs, pair)
 		}
@@ -340,7 +388,7 @@ func (d *decoder) driverURL(config *node, t EndpointType, base, query string, li
 		base += "?" + strings.Join(theirs, "&")
 	}
 
-	config.entries = append(config.entries, entry{key: "url", line: line, value: textNode(d.expandVariables(base, line), line)})
+	config.entries = append(config.entries, entry{key: "url", line: line, value: textNode(p.expandVariables(base, line), line)})
 	return strings.Join(mine, "&")
 }
 
@@ -365,22 +413,22 @@ func queryParameters(query string) func(yield func(key, value string) bool) {
 }
 
 // setParameter sets one key of a config; dots lead into mappings.
-func (d *decoder) setParameter(config *node, key, value string, line int) {
-	v := textNode(d.uriValue(value, line), line)
+func (p *uriParser) setParameter(config *node, key, value string, line int) {
+	v := textNode(p.uriValue(value, line), line)
 	if first, rest, dotted := strings.Cut(key, "."); dotted {
 		inner := config.child(first, mappingNode, line)
-		d.parseStructured(inner)
+		inner.parseStructured()
 		if inner.kind == mappingNode {
 			config, key = inner, rest
 		}
 	}
 
-	d.addParameter(config, key, v)
+	p.addParameter(config, key, v)
 }
 
-func (d *decoder) addParameter(config *node, key string, value *node) {
+func (p *uriParser) addParameter(config *node, key string, value *node) {
 	if config.findEntry(key) != nil {
-		d.failAt(value.line, 0, key, "appears twice", "keep one of them")
+		p.fail(value.line, key, "appears twice", "keep one of them")
 		return
 	}
 
@@ -388,24 +436,24 @@ func (d *decoder) addParameter(config *node, key string, value *node) {
 }
 
 // uriValue decodes a part of a URI.
-func (d *decoder) uriValue(s string, line int) string {
+func (p *uriParser) uriValue(s string, line int) string {
 	out, err := url.PathUnescape(s)
 	if err != nil {
 		// A percent sign that escapes nothing stands for itself.
 		out = s
 	}
 
-	return d.expandVariables(out, line)
+	return p.expandVariables(out, line)
 }
 
-func (d *decoder) expandVariables(s string, line int) string {
-	out, _, err := expandText(s, d.opts.LookupEnv)
+func (p *uriParser) expandVariables(s string, line int) string {
+	out, _, err := expandText(s, p.lookupEnv)
 	if err != nil {
-		d.failAt(line, 0, "", err.Error(), interpolationHint(err))
+		p.fail(line, "", err.Error(), interpolationHint(err))
 	}
 
 	if !utf8.ValidString(out) {
-		d.failAt(line, 0, "", "is not UTF-8", "")
+		p.fail(line, "", "is not UTF-8", "")
 	}
 
 	return out

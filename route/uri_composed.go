@@ -15,13 +15,13 @@ import (
 //	switch:?metadata_key=kind&case.order=orders.csv&case.refund=refunds.csv
 //
 // An inner URI needs %26 for & and %7C for |.
-func (d *decoder) composedURI(name, query string, line int) (entry, bool) {
+func (p *uriParser) composedURI(name, query string, line int) (entry, bool) {
 	config := &node{kind: mappingNode, line: line}
 	if name == "fanout" {
 		config.kind = sequenceNode
 	}
 
-	before := len(d.errs)
+	before := p.failures
 	if name == "fanout" {
 		// Of several answers, a caller gets the first one. So mirrors are last.
 		parameters := strings.Split(query, "&")
@@ -31,8 +31,8 @@ func (d *decoder) composedURI(name, query string, line int) (entry, bool) {
 	}
 
 	for key, value := range queryParameters(query) {
-		if problem := d.setBranch(name, config, key, value, line); problem != "" {
-			d.failAt(line, 0, name, problem, composedHints[name])
+		if problem := p.setBranch(name, config, key, value, line); problem != "" {
+			p.fail(line, name, problem, composedHints[name])
 		}
 	}
 
@@ -40,7 +40,7 @@ func (d *decoder) composedURI(name, query string, line int) (entry, bool) {
 		config.entries = append(config.entries, entry{key: "forward_to", line: line, value: &node{line: line}})
 	}
 
-	return entry{key: name, line: line, value: config}, len(d.errs) == before
+	return entry{key: name, line: line, value: config}, p.failures == before
 }
 
 var composedHints = map[string]string{
@@ -50,7 +50,7 @@ var composedHints = map[string]string{
 }
 
 // setBranch reads one parameter of a composed URI. It returns what is wrong with it.
-func (d *decoder) setBranch(name string, config *node, key, value string, line int) (problem string) {
+func (p *uriParser) setBranch(name string, config *node, key, value string, line int) (problem string) {
 	set := func(to *node, key string, value *node) string {
 		if to.findEntry(key) != nil {
 			return fmt.Sprintf("%s appears twice", key)
@@ -65,7 +65,7 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 			value = plain
 		}
 
-		return d.parseURI(value, Output, line)
+		return p.parseURI(value, Output, line)
 	}
 
 	word, isCase := strings.CutPrefix(key, "case.")
@@ -79,10 +79,10 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 	case "request to", "request forward_to", "switch default":
 		return set(config, key, output())
 	case "switch metadata_key":
-		return set(config, key, textNode(d.uriValue(value, line), line))
+		return set(config, key, textNode(p.uriValue(value, line), line))
 	case "switch when":
 		list := config.child("when", sequenceNode, line)
-		list.items = append(list.items, mappingOf("if", textNode(d.uriValue(value, line), line)))
+		list.items = append(list.items, mappingOf("if", textNode(p.uriValue(value, line), line)))
 		return ""
 	case "switch to":
 		list := config.findEntry("when")
@@ -97,7 +97,7 @@ func (d *decoder) setBranch(name string, config *node, key, value string, line i
 		return fmt.Sprintf("unknown key %q", key)
 	}
 
-	return set(config.child("cases", mappingNode, line), d.uriValue(word, line), output())
+	return set(config.child("cases", mappingNode, line), p.uriValue(word, line), output())
 }
 
 // makeMirror gives an output a dlq that discards, because a mirror must not stop the others

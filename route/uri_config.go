@@ -11,8 +11,8 @@ type URIConfig struct {
 	// DeadLetters: the endpoint is a dlq, so it should keep the reason with each record.
 	DeadLetters bool
 
-	decoder *decoder
-	config  *node
+	parser *uriParser
+	config *node
 }
 
 // Get returns the text of a key. If the URI gives a whole mapping as JSON, all keys in it count as set.
@@ -37,18 +37,18 @@ func (c *URIConfig) Get(key string) (value string, isSet bool) {
 // SetDefault sets a key, unless it is set.
 func (c *URIConfig) SetDefault(key, value string) {
 	if _, isSet := c.Get(key); !isSet {
-		c.decoder.setParameter(c.config, key, value, c.config.line)
+		c.parser.setParameter(c.config, key, value, c.config.line)
 	}
 }
 
 // completeURI lets the type add the keys that its URI implies.
-func (d *decoder) completeURI(t EndpointType, config *node, side Side) entry {
-	if d.createsTables && side == Output && !d.inDeadLetters {
-		d.addCreateKeys(t, config)
+func (p *uriParser) completeURI(t EndpointType, config *node, side Side) entry {
+	if p.createsTables && side == Output && !p.inDeadLetters {
+		p.addCreateKeys(t, config)
 	}
 
 	if t.CompleteURI != nil {
-		t.CompleteURI(&URIConfig{Side: side, Strict: d.strict, DeadLetters: d.inDeadLetters, decoder: d, config: config})
+		t.CompleteURI(&URIConfig{Side: side, Strict: p.strict, DeadLetters: p.inDeadLetters, parser: p, config: config})
 	}
 
 	return entry{key: t.Name, line: config.line, value: config}
