@@ -7,6 +7,8 @@ import (
 	"slices"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 )
 
 // overlapsDelimiter reports whether text contains the delimiter, or ends with a beginning of it.
@@ -62,12 +64,4 @@ func appendWithEscapes(dst, text, delimiter []byte) []byte {
 }
 
 // IsBlank reports whether a line has only spaces, tabs and carriage returns.
-func IsBlank(line []byte) bool {
-	for _, c := range line {
-		if c != ' ' && c != '\t' && c != '\r' {
-			return false
-		}
-	}
-
-	return true
-}
+func IsBlank(line []byte) bool { return jsontext.IsBlankLine(line) }

@@ -211,3 +211,14 @@ func parseHex4(s []byte) (r rune) {
 
 	return r
 }
+
+// IsBlankLine reports whether a line has only spaces, tabs and carriage returns.
+func IsBlankLine(line []byte) bool {
+	for _, c := range line {
+		if c != ' ' && c != '\t' && c != '\r' {
+			return false
+		}
+	}
+
+	return true
+}
