@@ -1,6 +1,6 @@
 // Mutants removes the guards of the product, one at a time, and checks that a test
-// fails without each of them. It does not change the source tree: the compiler gets an
-// edited copy of one file.
+// fails without each of them, and passes with it. It does not change the source tree: the
+// compiler gets an edited copy of one file.
 //
 //	go run ./test/mutants            all of them, as a table
 //	go run ./test/mutants -only gate those whose guard matches
@@ -13,11 +13,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -46,92 +48,170 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+
+	selected := slices.DeleteFunc(slices.Clone(mutants), func(m mutant) bool { return !match.MatchString(m.guard) })
+	if len(selected) == 0 {
+		return fmt.Errorf("no guard matches %q", *only)
+	}
+
+	c := checker{dir: dir, out: os.Stdout, runTest: goTest}
+	return c.checkAll(ctx, selected)
+}
+
+// What became of a mutant. Only red shows that its test needs the guard.
+const (
+	red      = "red"
+	survived = "SURVIVED"
+	broken   = "BROKEN"
+	missing  = "NO TEST"
+)
+
+// complaints explain the other verdicts.
+var complaints = map[string]string{
+	survived: "nothing turned red without it",
+	broken:   "its test fails even without the mutant",
+	missing:  "its test doesn't exist, or is skipped",
+}
+
+// testName identifies a test or a subtest.
+type testName struct{ pkg, test string }
+
+// result is how a test has ended.
+type result struct {
+	hasRun, hasFailed bool
+	output            string
+}
+
+// checker runs each mutant's test with and without the mutant.
+type checker struct {
+	dir string // for the edited files
+	out io.Writer
+	// runTest takes the path of an overlay list, or "" for the unchanged product.
+	runTest func(ctx context.Context, name testName, overlay string) (result, error)
+	// unchanged has the results without a mutant, since many mutants share a test.
+	unchanged map[testName]result
+}
+
+// testMessage matches a line that a test has logged, or a panic.
+var testMessage = regexp.MustCompile(`(?m)(\w+\.go:\d+: |^panic: ).*`)
+
+// checkAll prints each verdict, and then the table. It fails unless all verdicts are red.
+func (c *checker) checkAll(ctx context.Context, selected []mutant) error {
 	began := time.Now()
+	c.unchanged = map[testName]result{}
 	lines := []string{"| Guard taken out | In | Test that turns red |", "|---|---|---|"}
-	var survived []string
-	for _, mutant := range mutants {
-		if !match.MatchString(mutant.guard) {
-			continue
-		}
 
+	var failures []error
+	for _, mutant := range selected {
 		started := time.Now()
-		what, output, err := mutant.run(ctx, dir)
+		verdict, output, err := c.check(ctx, mutant)
 		if err != nil {
-			return fmt.Errorf("%s: %w", mutant.guard, err)
+			return errors.Join(append(failures, fmt.Errorf("%s: %w", mutant.guard, err))...)
 		}
 
-		fmt.Printf("%-8s %5.1f s  %s: %s\n", what, time.Since(started).Seconds(), mutant.guard, mutant.test)
-		if what == red {
-			// The first message lets the reader check that the mutant caused the failure.
-			fmt.Printf("%18s%.160s\n", "", testMessage.FindString(output))
-		} else {
-			survived = append(survived, mutant.guard)
+		fmt.Fprintf(c.out, "%-8s %5.1f s  %s: %s\n", verdict, time.Since(started).Seconds(), mutant.guard, mutant.test)
+		if verdict == red || verdict == broken {
+			// The first message lets the reader check what caused the failure.
+			fmt.Fprintf(c.out, "%18s%.160s\n", "", testMessage.FindString(output))
+		}
+
+		if verdict != red {
+			failures = append(failures, fmt.Errorf("%s: %s", mutant.guard, complaints[verdict]))
 		}
 
 		lines = append(lines, fmt.Sprintf("| %s | `%s` | `%s` in `%s` |", mutant.guard, mutant.file, mutant.test, mutant.pkg))
 	}
 
-	fmt.Printf("\n%s\n\n%.0f s\n", strings.Join(lines, "\n"), time.Since(began).Seconds())
-	if len(survived) > 0 {
-		return fmt.Errorf("nothing turned red without: %s", strings.Join(survived, "; "))
-	}
-
-	return nil
+	fmt.Fprintf(c.out, "\n%s\n\n%.0f s\n", strings.Join(lines, "\n"), time.Since(began).Seconds())
+	return errors.Join(failures...)
 }
 
-// What became of a mutant.
-const (
-	red   = "red"
-	green = "SURVIVED"
-)
-
-// testMessage matches a line that a test has logged, or a panic.
-var testMessage = regexp.MustCompile(`(?m)(\w+\.go:\d+: |^panic: ).*`)
-
-// run returns what became of the mutant, and the output of its test.
-func (m mutant) run(ctx context.Context, dir string) (what, output string, err error) {
-	overlay, err := m.overlay(dir)
+// check returns what became of a mutant, and the output of the run that decided it.
+func (c *checker) check(ctx context.Context, m mutant) (verdict, output string, err error) {
+	overlay, err := m.overlay(c.dir)
 	if err != nil {
 		return "", "", err
 	}
 
-	var out, failed bytes.Buffer
-	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers", "-count=1", "-vet=off", "-ldflags=-s -w", "-json", "-failfast",
-		"-timeout", "4m", "-run", pattern(m.test), "./"+m.pkg)
-	// Use the environment, so that tests that build the product build the mutant.
-	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
-	cmd.Stdout, cmd.Stderr = &out, &failed
-	runErr := cmd.Run()
-	if ctx.Err() != nil {
-		return "", "", ctx.Err()
+	name := testName{m.pkg, m.test}
+	unchanged, isKnown := c.unchanged[name]
+	if !isKnown {
+		if unchanged, err = c.runTest(ctx, name, ""); err != nil {
+			return "", "", err
+		}
+
+		c.unchanged[name] = unchanged
 	}
 
-	ran, broke := false, false
+	switch {
+	case unchanged.hasFailed:
+		return broken, unchanged.output, nil
+	case !unchanged.hasRun:
+		return missing, unchanged.output, nil
+	}
+
+	mutated, err := c.runTest(ctx, name, overlay)
+	switch {
+	case err != nil:
+		return "", "", err
+	case !mutated.hasRun: // a mutant that doesn't compile proves nothing
+		return "", "", fmt.Errorf("%s did not run: %s", m.test, mutated.output)
+	case mutated.hasFailed:
+		return red, mutated.output, nil
+	}
+
+	return survived, mutated.output, nil
+}
+
+// goTest runs one test with the go command.
+func goTest(ctx context.Context, name testName, overlay string) (result, error) {
+	cmd := exec.CommandContext(ctx, "go", "test", "-tags=servers", "-count=1", "-vet=off", "-ldflags=-s -w", "-json", "-failfast",
+		"-timeout", "4m", "-run", pattern(name.test), "./"+name.pkg)
+	if overlay != "" {
+		// Use the environment, so that tests that build the product build the mutant.
+		cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
+	}
+
+	events, err := cmd.Output()
+	if ctx.Err() != nil {
+		return result{}, ctx.Err()
+	}
+
+	ended := readEvents(events, name.test)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		// A panic ends the process before the test has a result.
+		ended.hasFailed, ended.output = true, string(exit.Stderr)+ended.output
+		return ended, nil
+	}
+
+	return ended, err
+}
+
+// readEvents finds the result of a test in the output of go test -json.
+func readEvents(events []byte, test string) (ended result) {
 	var log strings.Builder
-	for line := range bytes.Lines(out.Bytes()) {
+	for line := range bytes.Lines(events) {
 		var event struct{ Action, Test, Output string }
 		if json.Unmarshal(line, &event) != nil {
 			continue
 		}
 
-		log.WriteString(event.Output)
-		if event.Test == m.test {
-			ran = ran || event.Action == "run"
-			broke = broke || event.Action == "fail"
+		if log.WriteString(event.Output); event.Test != test {
+			continue
+		}
+
+		switch event.Action {
+		case "run":
+			ended.hasRun = true
+		case "skip":
+			ended.hasRun = false
+		case "fail":
+			ended.hasFailed = true
 		}
 	}
 
-	var exit *exec.ExitError
-	switch {
-	case runErr != nil && !errors.As(runErr, &exit):
-		return "", "", runErr
-	case !ran:
-		return "", "", fmt.Errorf("%s did not run: %s%s", m.test, failed.String(), log.String())
-	case broke, runErr != nil: // a panic ends the process before the test has a result
-		return red, log.String(), nil
-	}
-
-	return green, log.String(), nil
+	ended.output = log.String()
+	return ended
 }
 
 // overlay writes the edited file and the overlay list for the compiler.
