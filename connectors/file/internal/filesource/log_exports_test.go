@@ -86,7 +86,7 @@ func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 	f := newExportFolder(t, "*.csv*")
 	f.add("stock.csv", "a\n")
 	f.add("stock.1.csv", "b\n")
-	f.add("stock.2.csv.gz", string(compress([]byte("d\n"))))
+	f.add("stock.2.csv.gz", string(gzipped([]byte("d\n"))))
 	f.expect(map[string]int64{"stock.csv": 1, "stock.1.csv": 1, "stock.2.csv.gz": 1})
 
 	want := map[string]int64{"stock.csv": 1, "stock.1.csv": 2, "stock.2.csv.gz": -1} // it may be an old file, compressed
@@ -95,7 +95,7 @@ func TestANumberedExportMayBeReplacedBesideAPlainOne(t *testing.T) {
 	}
 
 	f.replace("stock.1.csv", "c\n")
-	f.replace("stock.2.csv.gz", string(compress([]byte("e\n"))))
+	f.replace("stock.2.csv.gz", string(gzipped([]byte("e\n"))))
 	f.expect(want)
 }
 
@@ -107,7 +107,7 @@ func TestALaterExportDoesNotWaitForANameThatHasGone(t *testing.T) {
 	f.remove("stock.csv")
 	f.settle() // it retires
 
-	f.add("stock-2027-01-04.csv.gz", string(compress([]byte("a\n"))))
+	f.add("stock-2027-01-04.csv.gz", string(gzipped([]byte("a\n"))))
 	f.add("stock-2027-01-05.csv", "b\n")
 	f.expect(map[string]int64{"stock.csv": 1, "stock-2027-01-05.csv": 1})
 
@@ -137,8 +137,8 @@ func TestALogDoesNotLeaveACompressedFileThatIsCutOff(t *testing.T) {
 	f.add("stock.csv", "a\n")
 	f.expect(map[string]int64{"stock.csv": 1})
 
-	rest := string(compress([]byte("c\n")))
-	f.add("stock-1.csv.gz", string(compress([]byte("a\nb\n")))+rest[:5])
+	rest := string(gzipped([]byte("c\n")))
+	f.add("stock-1.csv.gz", string(gzipped([]byte("a\nb\n")))+rest[:5])
 	f.replace("stock.csv", "d\n")
 	f.expect(map[string]int64{"stock.csv": -1})
 
@@ -199,7 +199,7 @@ func TestDeletingTheArchiveOfAFinishedExportIsNoGap(t *testing.T) {
 	f := newExportFolder(t, "*.csv*")
 	f.add("part-1.csv", "a\n")
 	f.expect(map[string]int64{"part-1.csv": 1})
-	f.add("part-1.csv.gz", string(compress([]byte("a\n"))))
+	f.add("part-1.csv.gz", string(gzipped([]byte("a\n"))))
 	f.remove("part-1.csv")
 	f.expect(map[string]int64{"part-1.csv": 1})
 
@@ -294,10 +294,10 @@ func TestTheRestOfARenamedExportArrivesOnce(t *testing.T) {
 func TestACompressedFileThatIsReplacedBeforeItIsCompleteIsAGap(t *testing.T) {
 	t.Parallel()
 	f := newExportFolder(t, "*.gz")
-	f.add("stock.csv.gz", string(compress([]byte("a\nhalf")))+"\x1f\x8b")
+	f.add("stock.csv.gz", string(gzipped([]byte("a\nhalf")))+"\x1f\x8b")
 	f.readOn("stock.csv.gz")
 
-	f.replace("stock.csv.gz", string(compress([]byte("b\n"))))
+	f.replace("stock.csv.gz", string(gzipped([]byte("b\n"))))
 	if f.expect(map[string]int64{"stock.csv.gz": -1}); f.arrived["half"] > 0 {
 		t.Error(f.arrived)
 	}
@@ -311,7 +311,7 @@ func TestACompressedFileStaysAwakeUntilItsEndIsRead(t *testing.T) {
 		fmt.Fprintln(&text, f.random.Int64())
 	}
 
-	packed := string(compress([]byte(text.String())))
+	packed := string(gzipped([]byte(text.String())))
 	f.add("stock.csv.gz", packed[:len(packed)-30])
 	p := f.readOn("stock.csv.gz")
 
@@ -368,13 +368,13 @@ func TestACompressedFileThatAnotherPartitionHasFinishedMayGrow(t *testing.T) {
 	f.list()
 	f.step(f.partitions["stock-1.csv"], false, false) // only the claim
 	f.killAll()
-	f.add("stock-1.csv.gz", string(compress([]byte(f.read("stock-1.csv")))))
+	f.add("stock-1.csv.gz", string(gzipped([]byte(f.read("stock-1.csv")))))
 	f.remove("stock-1.csv")
 	f.step(f.partitions["stock-1.csv"], true, false)
 	f.commit(f.readOn("stock-1.csv"))
 	f.expect(map[string]int64{"stock.csv": 1, "stock-1.csv": 4})
 
-	f.add("stock-1.csv.gz", string(compress([]byte("e\n"))))
+	f.add("stock-1.csv.gz", string(gzipped([]byte("e\n"))))
 	f.expect(map[string]int64{"stock.csv": 1, "stock-1.csv": 4, "stock-1.csv.gz": 1})
 }
 

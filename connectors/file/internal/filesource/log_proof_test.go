@@ -56,10 +56,10 @@ func TestOnlyProvenTextOfAnotherFileIsSkipped(t *testing.T) {
 		"fewer rows":                  {"stock.csv", "stock-2027-01-05.csv", snapshot(10, 99), 10},
 		"more rows, with proof":       {"stock.csv", "stock-2027-01-05.csv", snapshot(30, 99), 10},
 		"the same rows, with proof":   {"stock.csv", "stock-1.csv", snapshot(20, 99), 0},
-		"compressed":                  {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(20, 10)))), 20},
-		"compressed, with proof":      {"stock.csv", "stock-1.csv.gz", string(compress([]byte(snapshot(30, 99)))), 10},
+		"compressed":                  {"stock.csv", "stock-1.csv.gz", string(gzipped([]byte(snapshot(20, 10)))), 20},
+		"compressed, with proof":      {"stock.csv", "stock-1.csv.gz", string(gzipped([]byte(snapshot(30, 99)))), 10},
 		"the next part":               {"part-1.csv", "part-2.csv", snapshot(20, 10), 20},
-		"the next part, compressed":   {"part-1.csv", "part-2.csv.gz", string(compress([]byte(snapshot(30, 99)))), 30},
+		"the next part, compressed":   {"part-1.csv", "part-2.csv.gz", string(gzipped([]byte(snapshot(30, 99)))), 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -108,7 +108,7 @@ func TestACompressedFileWithTheHeadOfTheLogIsNotItsCopy(t *testing.T) {
 	f.add("app.log", snapshot(10, 5))
 	f.expect(map[string]int64{"app.log": 10})
 	f.rename("app.log", "app.log.2")
-	f.add("app.log.1.gz", string(compress([]byte(snapshot(10, 6)))))
+	f.add("app.log.1.gz", string(gzipped([]byte(snapshot(10, 6)))))
 	f.add("app.log", snapshot(10, 7))
 	f.expect(map[string]int64{"app.log": 30})
 }
@@ -200,7 +200,7 @@ func TestANewRouteOnAnEmptyLogReadsWhatIsRotatedLater(t *testing.T) {
 	f.step(f.partitions["app.log"], false, false) // only the claim
 	f.killAll()
 
-	f.add("app.log.2.gz", string(compress([]byte("from before\n"))))
+	f.add("app.log.2.gz", string(gzipped([]byte("from before\n"))))
 	f.remove("app.log.1")
 	f.add("app.log.1", "a\n") // a copy
 	f.add("app.log", "b\n")
@@ -301,8 +301,8 @@ func TestAHeaderDoesNotSayWhichRotatedFileIsTheFirst(t *testing.T) {
 		f.expect(map[string]int64{})
 
 		rotated := map[string]string{"app.csv": "app.csv.%d.gz", "*": "app-%d.csv.gz"}[pattern]
-		f.add(fmt.Sprintf(rotated, 2), string(compress([]byte("v\n1\n2\n"))))
-		f.add(fmt.Sprintf(rotated, 1), string(compress([]byte("v\n3\n"))))
+		f.add(fmt.Sprintf(rotated, 2), string(gzipped([]byte("v\n1\n2\n"))))
+		f.add(fmt.Sprintf(rotated, 1), string(gzipped([]byte("v\n3\n"))))
 		f.add(".new", "v\n4\n")
 		f.rename(".new", "app.csv")
 		f.expect(want)
@@ -332,7 +332,7 @@ func TestARotatedFileThatIsUnpackedIsNotReadAgain(t *testing.T) {
 	f := newScriptedFolder(t, "app*")
 	f.add("app.log", "a\n")
 	f.expect(map[string]int64{"app.log": 1})
-	f.add("app-1.log.gz", string(compress([]byte("a\n"))))
+	f.add("app-1.log.gz", string(gzipped([]byte("a\n"))))
 	f.add(".new", "b\n")
 	f.rename(".new", "app.log")
 	f.expect(map[string]int64{"app.log": 2})
@@ -396,7 +396,7 @@ func TestAnOldRotatedFileWithANewTimeIsNotReadAgain(t *testing.T) {
 		f.expect(map[string]int64{"app.log": int64(n + 2)})
 	}
 
-	f.add("app-"+day(0)+".log.gz", string(compress([]byte("0\n"))))
+	f.add("app-"+day(0)+".log.gz", string(gzipped([]byte("0\n"))))
 	f.remove("app-" + day(0) + ".log")
 	f.expect(map[string]int64{"app.log": maxFinished + 3})
 }

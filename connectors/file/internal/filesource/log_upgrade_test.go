@@ -49,7 +49,7 @@ func TestAnOldClaimOfAHeaderDoesNotTakeAnotherExport(t *testing.T) {
 	must(t, err)
 	f.partitions["stock-2.csv"].record.Source = id.String()
 
-	f.add("stock-3.csv.gz", string(compress([]byte("v\n2\n"))))
+	f.add("stock-3.csv.gz", string(gzipped([]byte("v\n2\n"))))
 	f.remove("stock-2.csv")
 	if p := f.readOn("stock-2.csv"); len(p.pending) > 0 {
 		t.Errorf("it has read %q", p.pending)
@@ -78,7 +78,7 @@ func TestAnOldPositionIsNotProvenByAWideHeader(t *testing.T) {
 	f.forgetSum("stock.csv")
 
 	f.remove("stock.csv")
-	f.add("stock-2.csv.gz", string(compress([]byte(header+"2\n3\n"))))
+	f.add("stock-2.csv.gz", string(gzipped([]byte(header+"2\n3\n"))))
 	f.add("stock.csv", header)
 	f.expect(map[string]int64{"stock.csv": -1, "stock-2.csv.gz": 2})
 }
@@ -139,7 +139,7 @@ func TestALogThatLeavesAPlainCopyAloneDoesNotContinueInACompressedOne(t *testing
 	f.expect(map[string]int64{"stock.csv": 10})
 	f.forgetSum("stock.csv")
 
-	f.add("stock.1.csv.gz", string(compress([]byte(snapshot(9, 99)))))
+	f.add("stock.1.csv.gz", string(gzipped([]byte(snapshot(9, 99)))))
 	f.add("stock.1.csv", snapshot(12, 99))
 	f.remove("stock.csv")
 	if p := f.readOn("stock.csv"); len(p.pending) > 0 {

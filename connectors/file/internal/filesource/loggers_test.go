@@ -280,7 +280,7 @@ func (l *logger) planCopy(file *writtenFile, target func() string, convert func(
 
 var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
-func compress(plain []byte) []byte {
+func gzipped(plain []byte) []byte {
 	var packed bytes.Buffer
 	writer := compressors.Get().(*gzip.Writer)
 	defer compressors.Put(writer)
@@ -294,10 +294,10 @@ func (l *logger) planPacking(file *writtenFile) {
 	target := func() string { return l.pathOf(file.label) + ".gz" }
 	if l.packing.toTemporary {
 		temporary := func() string { return l.pathOf(file.label) + ".tmp" }
-		l.planCopy(file, temporary, compress)
+		l.planCopy(file, temporary, gzipped)
 		l.then(func() { must(l, os.Rename(temporary(), target())) })
 	} else {
-		l.planCopy(file, target, compress)
+		l.planCopy(file, target, gzipped)
 	}
 
 	l.then(func() {
