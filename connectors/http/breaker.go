@@ -16,9 +16,9 @@ import (
 
 // CircuitBreaker limits how long a receiver that fails may delay the others.
 type CircuitBreaker struct {
-	Key          string        `yaml:"key" template:"true" doc:"A template that names the receiver of a message, such as ${payload:customer}. The default is the URL if it differs by message, and otherwise the key of the message."`
-	MaxAttempts  int           `yaml:"max_attempts" default:"5" min:"1" max:"1000" doc:"How many requests a message gets, including the first."`
-	MaxTime      time.Duration `yaml:"max_time_ms" default:"10000" min:"1ms" max:"1h" doc:"How long these requests and their pauses may take together."`
+	Key          string        `yaml:"key" template:"true" doc:"A template that names the receiver of a message, such as ${payload:customer}. The default is the URL if it differs by message, and otherwise the key of the message. All messages without a key then share one receiver."`
+	MaxAttempts  int           `yaml:"max_attempts" default:"5" min:"1" max:"1000" doc:"How many requests a message gets, including the first. The pauses begin at a quarter of a second, and double. Retry-After can make them longer."`
+	MaxTime      time.Duration `yaml:"max_time_ms" default:"10000" min:"1ms" max:"1h" doc:"How long these requests and their pauses may take together. If receivers that hang keep a batch from finishing within 12 s, a hand-off or a pause can repeat it. A lower time or batch_size makes that rarer."`
 	DownFor      time.Duration `yaml:"down_for_ms" default:"300000" min:"1ms" max:"24h" doc:"How long the receiver's messages then go to the dlq without a request. A longer Retry-After extends it."`
 	ProbeTimeout time.Duration `yaml:"probe_timeout_ms" default:"2000" min:"1ms" max:"1h" doc:"After that time, the next message gets one request with this timeout. If it fails, the receiver stays down."`
 }

@@ -24,10 +24,10 @@ type Read struct {
 	Body   string `yaml:"body" doc:"A JSON body. It may have {cursor}, which becomes a JSON value, and {limit}."`
 	Items  string `yaml:"items" doc:"Path of the array of records. The default is the whole answer."`
 	Cursor Cursor `yaml:"cursor" doc:"Where the next page begins. By default, {cursor} is an offset: the number of records read."`
-	Since  *Since `yaml:"since" doc:"After the end of the list, ask only for what has changed. The newest time or id replaces {since} in path or body."`
-	Stream string `yaml:"stream" enum:"sse|ndjson" doc:"Read one long answer instead of pages: server-sent events, or a record in each line."`
+	Since  *Since `yaml:"since" doc:"After the end of the list, ask only for what has changed. The newest time or id replaces {since} in path or body. If the request changes in the middle of a list, mqb reads the changes again from the last time. It does the same if its stored cursor has expired, at most once in twelve hours."`
+	Stream string `yaml:"stream" enum:"sse|ndjson" doc:"Read one long answer instead of pages: server-sent events, or a record in each line. Events resume after the last id, and have the metadata sse_id and sse_event. Unless the route follows the stream, it stops after polling_interval_ms without an event."`
 
-	EndWhen   string `yaml:"end_when" doc:"An expression on status, headers and body that is true for the last answer, such as body.has_more == false or status == 404."`
+	EndWhen   string `yaml:"end_when" doc:"An expression on status, headers and body that is true for the last answer, such as body.has_more == false or status == 404. A failing status or a missing list is the end only if the expression names it, and a route's first request must always succeed. The list continues if an answer has none of the fields that the expression reads, or after an empty page whose flag says that more follows."`
 	ErrorWhen string `yaml:"error_when" doc:"An expression on status, headers and body that is true for a failure, such as body.ok == false. mqb tries that page again."`
 
 	PollingInterval    time.Duration `yaml:"polling_interval_ms" default:"1000" min:"1ms" doc:"The pause before asking for new records at the end."`

@@ -24,7 +24,7 @@ type Since struct {
 	Start   string        `yaml:"start" doc:"The first {since}, as the API takes it. Without it, the first reading leaves out a parameter whose value is {since}."`
 	Format  string        `yaml:"format" doc:"With time: how to write {since}, as unix, unix_ms or a pattern such as %Y-%m-%d %H:%M. The default is the form of the records, in whole seconds."`
 	Zone    string        `yaml:"zone" default:"UTC" doc:"With time: the zone of times without an offset, in the records and in format."`
-	Overlap time.Duration `yaml:"overlap" default:"1s" min:"1s" doc:"With time: how far {since} is before the newest time. Raise it if the API shows changes late."`
+	Overlap time.Duration `yaml:"overlap" default:"1s" min:"1s" doc:"With time: how far {since} is before the newest time. Raise it if the API shows changes late. mqb leaves out up to 1,000 unchanged records of the overlap. Any others come in each run until a newer record exists."`
 }
 
 func (s *Since) field() string { return cmp.Or(s.Time, s.ID) }

@@ -36,8 +36,8 @@ type Config struct {
 	MaxConnections int `yaml:"max_connections" default:"10000" min:"1" doc:"Input with url: maximum number of open connections to the address."`
 	QueueCapacity  int `yaml:"routed_queue_capacity" default:"100" min:"1" doc:"Input: maximum number of messages that wait for the route. Then their senders have to wait."`
 
-	Connect         string            `yaml:"connect" names:"nothing" reference:"true" doc:"Input: the URL of a feed to read, such as wss://host/trades. It replaces url."`
-	OpeningMessages []string          `yaml:"opening_messages" scalar:"true" secret:"true" doc:"With connect: texts to send at the start of each connection, such as a login and a subscription."`
+	Connect         string            `yaml:"connect" names:"nothing" reference:"true" doc:"Input: the URL of a feed to read, such as wss://host/trades. It replaces url. The pause before a new connection doubles from 1 to 30 seconds, or follows Retry-After. Redirects aren't followed."`
+	OpeningMessages []string          `yaml:"opening_messages" scalar:"true" secret:"true" doc:"With connect: texts to send at the start of each connection, such as a login and a subscription. mqb doesn't wait for answers. They may have references to secrets, but logins that sign the current time aren't supported."`
 	CustomHeaders   map[string]string `yaml:"custom_headers" secret:"true" doc:"With connect: headers of the handshake, such as Origin or Sec-WebSocket-Protocol."`
 	PingInterval    time.Duration     `yaml:"ping_interval" default:"20s" min:"10ms" doc:"With connect: the time between two pings. If nothing arrives between them, mqb connects again."`
 	PingMessage     string            `yaml:"ping_message" doc:"With connect: a text to send with each ping, for servers that want one."`

@@ -1,4 +1,9 @@
 // Package oauth gets the OAuth2 tokens of HTTP services, Kafka and schema registries.
+//
+// Servers differ in where they want the client's secret. HTTP connectors first send it in the form, and Kafka and
+// registries first send it as HTTP Basic. After a refusal, a client tries the other form, and remembers the one that
+// works. HTTP connectors also try token_url without a slash at its end, and then as written. An error names each
+// different answer.
 package oauth
 
 import (

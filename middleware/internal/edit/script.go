@@ -19,7 +19,7 @@ type scriptConfig struct {
 	File     string            `yaml:"file" names:"nothing" doc:"A file with the script, in place of code. The path begins at the folder of the route file. Its text is stored with the route, so nodes don't need the file."`
 	Name     string            `yaml:"name" doc:"What errors and dead letters call the script. The default is the path in file."`
 	Params   map[string]string `yaml:"params" doc:"Texts that the script reads from the dict params. They may have variables and references to secrets. A value is hidden if its name has a word such as key, secret, token or password."`
-	MaxSteps int64             `yaml:"max_steps" default:"10000000" min:"1" doc:"A record is bad if the script takes more steps for it."`
+	MaxSteps int64             `yaml:"max_steps" default:"10000000" min:"1" doc:"A record is bad if the script takes more steps for it. A step is a call, an operator or a turn of a loop."`
 	MaxBytes route.Bytes       `yaml:"max_bytes" default:"16MiB" min:"1KiB" max:"1GiB" doc:"A record is bad if the script needs more memory for it."`
 
 	program *script.Program
