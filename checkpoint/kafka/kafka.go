@@ -9,6 +9,9 @@
 // A deposed leader answers reads with old records. So a Swap commits only after it has read the log up to its own
 // message, and compared the version again. Load and List write a tombstone, and read up to that.
 // docs/design/spec/kafka.pml and kafka_shared.pml are models of these rules.
+//
+// The tombstone has the key "ids barrier". If the prefix of the transactional ids isn't mqb-, the keys of the records
+// begin with "ids PREFIX" and a space.
 package kafka
 
 import (

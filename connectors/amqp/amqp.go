@@ -27,7 +27,7 @@ type Config struct {
 	TLS      connectors.TLS `yaml:"tls" doc:"TLS settings."`
 
 	Queue          string `yaml:"queue" template:"output" doc:"The queue to read or write. It is created if it doesn't exist. With exchange, an output uses the name as the routing key. On an output, it may be a template."`
-	Stream         bool   `yaml:"stream" default:"false" doc:"The queue is a stream. An input reads it as a log from its oldest message, with the offset as the position. An output creates a missing queue as a stream. The server may drop headers that are lists or tables. Without this key, an input still recognizes a stream, but has the guarantee of a queue and reads with one partition."`
+	Stream         bool   `yaml:"stream" default:"false" doc:"The queue is a stream. An input reads it as a log from its oldest message, with the offset as the position. An output creates a missing queue as a stream. The server may drop headers that are lists or tables. Without this key, an input still recognizes a stream, but has the guarantee of a queue and reads with one partition. An input shows no lag, and cannot start at a time. It stops if the stream is replaced, or if retention deletes unread messages."`
 	Exchange       string `yaml:"exchange" template:"output" doc:"Output: the exchange to publish to. It must exist, with a binding, and may be a template. Input: the exchange of subscribe_mode."`
 	NoPersistence  bool   `yaml:"no_persistence" default:"false" doc:"Keep messages only in the server's memory. They are lost when it restarts."`
 	NoDeclareQueue bool   `yaml:"no_declare_queue" default:"false" doc:"Output: don't create a missing queue."`
@@ -37,7 +37,7 @@ type Config struct {
 	Headers         *destination.Templates `yaml:"headers" template:"true" doc:"Output: headers to add, by name. The values are templates. They replace metadata with the same name."`
 	MaxDestinations *int                   `yaml:"max_destinations" min:"0" doc:"Output: how many different names a template may give on one node. A message for one more is a bad record. 0 means no limit. The default is 1,000 for queues and exchanges, and no limit for routing keys."`
 
-	ConsumerTimeout time.Duration `yaml:"consumer_timeout" min:"100ms" doc:"Input: how long the server waits for an acknowledgement, usually 30m. With it, the prefetch begins at 1 and grows as far as the speed of the route allows. Without it, the route learns the limit from the first timeout."`
+	ConsumerTimeout time.Duration `yaml:"consumer_timeout" min:"100ms" doc:"Input: how long the server waits for an acknowledgement, usually 30m. With it, the prefetch begins at 1 and grows as far as the speed of the route allows. Without it, the route learns the limit from the first timeout. Each change of the prefetch replaces the consumer, so a single active consumer loses its turn."`
 
 	PrefetchCount  int  `yaml:"prefetch_count" default:"500" min:"1" max:"65535" doc:"Input: maximum number of unacknowledged messages. They are in the memory of the node, so lower it for huge messages."`
 	SubscribeMode  bool `yaml:"subscribe_mode" default:"false" doc:"Input: read a copy of everything that is published to a fanout exchange while the route runs."`

@@ -20,6 +20,29 @@
 //
 // With compression, only the broker knows whether a record fits. So the writer sends at most the topic's limit
 // at a time, and a larger record alone. A faithful copy compresses such a record even if no codec is set.
+// It tries gzip and then zstd, unless producer_options has compression.type or message.max.bytes.
+//
+// # Shared producers
+//
+// With transactions, the runs of a route on a node share six producers. Moving a partition doesn't disturb the others.
+// If one is taken from a frozen node, or its position is changed, the runs that shared its producer start again. They
+// lose and repeat nothing.
+//
+// If a partition of the target is unavailable, the other runs wait up to 15 seconds, and then start again with another
+// producer. If a transaction has already reached that partition, all runs of its producer may wait until it is back.
+//
+// # Consumer groups
+//
+// A group's offset is translated by a binary search over the header mqb.origin in the target. So no map is stored, and
+// compaction or aborted transactions on either side don't matter.
+//
+// # Brokers that fail
+//
+// Every 15 seconds, an input asks two brokers which ones lead its partitions. So it soon leaves a broker that has lost
+// its controller. While it reaches only one of several brokers, it retries instead of reporting a gap.
+//
+// A frozen broker still accepts connections. Once it has left one unanswered for 4 seconds, it gets only half a second
+// to answer new ones, so that there is time for other brokers. That lasts until it answers, or for 30 seconds.
 package kafka
 
 import (

@@ -36,7 +36,12 @@
 // by prefix, so each part gets an entry, which replaces the previous one.
 //
 // A start lists all parts of its partition if the entry is that of another lineage or layout, or is ahead of the
-// position. So it does if there is no entry, unless the partition is new (index_census.go).
+// position. So it does if there is no entry, unless the partition is new (index_census.go). The first new
+// partition lists all parts once, and notes their inputs in the names of further empty files.
+//
+// Otherwise a start in a bucket takes two listings, however many parts there are, and a start in a directory reads
+// no names of parts. A bucket gets an entry for each partition on each day with data, or for every 100 to 1,000
+// parts if that is sooner. After a reset or a restore, a partition lists all until it has passed its earlier parts.
 //
 // # Sources that change
 //

@@ -22,7 +22,7 @@ type keysConfig struct {
 	SentinelUsername string `yaml:"sentinel_username" doc:"The user of the Sentinels. username and password are for the primary."`
 	SentinelPassword string `yaml:"sentinel_password" secret:"true" doc:"The password of the Sentinels."`
 
-	Key        string        `yaml:"key" required:"true" template:"true" doc:"The key of each record, such as user:${payload:id}. A value with a colon makes the record bad, unless you write ${payload:id | raw}."`
+	Key        string        `yaml:"key" required:"true" template:"true" doc:"The key of each record, such as user:${payload:id}. A value with a colon makes the record bad, unless you write ${payload:id | raw}. The key of an output has up to 1,024 bytes. In Redis Cluster, it must begin with a hash tag, such as {users}, which puts all keys on one node. A lookup can read any key."`
 	TTL        time.Duration `yaml:"ttl" min:"1ms" doc:"Let a key expire this long after its last write, such as 1h. By default, keys stay."`
 	Operation  string        `yaml:"operation" doc:"For changes that come through a broker or a file: the metadata that has the operation, such as postgres.operation."`
 	OnTruncate string        `yaml:"on_truncate" default:"fail" enum:"fail|ignore" doc:"What a truncate of the source table does. fail: it is a bad record. ignore: the keys stay."`

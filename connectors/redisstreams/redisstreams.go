@@ -2,6 +2,8 @@
 //
 // Consumers of a group share the entries of a stream. An entry stays with the group until the
 // output has it (package delivery).
+//
+// redis_keys writes with a script, which changes keys only while the route's fence names the writer.
 package redisstreams
 
 import (

@@ -7,6 +7,9 @@
 //
 // A JSON object can't hold binary text or a repeated name. Such a pair is "mqb.src.pair.N":"NAME:VALUE", where N
 // is its index and both parts are in base64.
+//
+// Each record of Kafka also has the settings of its topic. To find the values for a new topic, a restore reads the
+// first record of each of the topic's parts, and the whole last part of each partition.
 package backup
 
 import (

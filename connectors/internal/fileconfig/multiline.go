@@ -14,7 +14,7 @@ import (
 type MultilineConfig struct {
 	FirstLine string        `yaml:"first_line" required:"true" doc:"A regular expression that matches the first line of each record, and no other line."`
 	MaxLines  int           `yaml:"max_lines" default:"2000" min:"1" doc:"The most lines in a record. The rest becomes another record, as it does after max_record_bytes."`
-	Wait      time.Duration `yaml:"wait" default:"2s" min:"1ms" doc:"How long the last record of a growing log waits for more lines. Later lines become another record."`
+	Wait      time.Duration `yaml:"wait" default:"2s" min:"1ms" doc:"How long the last record of a growing log waits for more lines. Later lines become another record. If mqb then crashes, one of several outputs may get the earlier lines twice."`
 }
 
 func (c *Config) checkMultiline(side route.Side) []error {

@@ -2,6 +2,9 @@
 //
 // A step stops between two records when the batch has grown by PortionBytes, and leaves the other messages as they
 // are. The route passes on what is done, and gives the step the rest. So no record fails because of its neighbours.
+//
+// PortionBytes applies if the route has no pack, and one output that is a file, a bucket or transactional. Otherwise a
+// step stops after LargePortionBytes and 16 records.
 package growth
 
 import "github.com/mqbridge/mqb/message"

@@ -19,9 +19,9 @@ import (
 )
 
 type parseConfig struct {
-	Format  string `yaml:"format" short:"true" doc:"combined, common, logfmt or value."`
-	Pattern string `yaml:"pattern" template:"literal" doc:"In place of format: a regular expression in the syntax of RE2, with named groups. A dot also matches line ends."`
-	From    string `yaml:"from" alias:"field" template:"true" doc:"The text to read: a field, or a template. The record then keeps its fields, unless the result has their names. Without it, the result replaces the payload."`
+	Format  string `yaml:"format" short:"true" doc:"combined, common, logfmt or value. In logfmt, a line needs one key=value, a key without a value is true, and the second id becomes id_2. A single value keeps its spelling if it is valid JSON, is null if it is empty, and is otherwise a string, such as 007."`
+	Pattern string `yaml:"pattern" template:"literal" doc:"In place of format: a regular expression in the syntax of RE2, with named groups. A dot also matches line ends. It may match a part of the text. A group that is not used is null."`
+	From    string `yaml:"from" alias:"field" template:"true" doc:"The text to read: a field, or a template. The record then keeps its fields, unless the result has their names. Without it, the result replaces the payload. A record that lacks the field is bad."`
 	Into    string `yaml:"into" doc:"The field for the result. Without it, the fields of the result are at the top level, and a single value is in the field value."`
 
 	pattern *textparse.Pattern

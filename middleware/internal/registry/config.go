@@ -23,7 +23,7 @@ import (
 
 // Config has the keys of the step schema_registry.
 type Config struct {
-	URL      string            `yaml:"url" names:"address" required:"true" doc:"The URL of the registry. Separate those of several servers with commas."`
+	URL      string            `yaml:"url" names:"address" required:"true" doc:"The URL of the registry. Separate those of several servers with commas. List them all, since a replica may lack a new id."`
 	Username string            `yaml:"username" doc:"The user or API key for basic authentication."`
 	Password route.Secret      `yaml:"password" doc:"Its password or API secret."`
 	Token    route.Secret      `yaml:"token" doc:"A bearer token."`
@@ -40,7 +40,7 @@ type Config struct {
 	IDIn       string    `yaml:"id_in" default:"prefix" enum:"prefix|header" doc:"Outputs: where a message names its schema. Inputs read both."`
 	Tombstones string    `yaml:"tombstones" default:"auto" enum:"auto|keep|skip|delete" doc:"Inputs: what becomes of a Kafka record without a value. delete: a delete of the row with its key. auto: keep it for a broker, refuse it for a table with a key, and skip it otherwise. With delete, create the table yourself if the topic may begin with only tombstones."`
 
-	ValidateJSON bool `yaml:"validate_json" default:"true" doc:"Check keys and values against their JSON Schema. With false, they only have to be JSON, as with the defaults of Confluent's Java clients."`
+	ValidateJSON bool `yaml:"validate_json" default:"true" doc:"Check keys and values against their JSON Schema. With false, they only have to be JSON, as with the defaults of Confluent's Java clients. A record is bad if a pattern of the schema takes more than about a second to match."`
 
 	side route.Side
 	// topic is that of the endpoint, or "".

@@ -2,6 +2,38 @@
 //
 // A log and its rotated files are one partition. Positions name the file, so a run finds it under its new name.
 // Under its own name, a file is known by its inode and its first 4 KiB. Under another one, it needs proof (log_proof.go).
+//
+// # Rotated files
+//
+//	logrotate         app.log.1, app.log-20270101, app.1.log
+//	Python's logging  app.log.1, app.log.2027-01-01
+//	Logback           app.2027-01-01.0.log, app.1.log
+//	Log4j2            app-1.log, app-2027-01-01-1.log
+//	lumberjack        app-2027-01-01T10-00-00.000.log
+//	the kubelet       0.log.20270101-100000
+//
+// The proof is the same inode and creation time, or all the text that was read from the log. A header or an empty file
+// proves nothing. Files that were rotated after a proven one are part of the log too, if their names have the same
+// shape. A file that has begun to be read on its own keeps its partition.
+//
+// A copy from copytruncate may lack the last lines that were read. It is then known only by its first 4 KiB, and so is
+// a file that hasn't grown since 0.3.0 read it. If files beside a log begin with the same 4 KiB, they count as
+// exports. One that path doesn't match then causes a warning instead of a gap.
+//
+// After copytruncate, a writer that doesn't append leaves zero bytes. A run skips them if the partition has seen the
+// log being emptied, unless the encoding or the delimiter has zero bytes.
+//
+// # Drop folders
+//
+// Without complete_files or unchanged_for, a file is taken away as soon as it is loaded, unless it has grown, lacks
+// its last line end, or has a writer. Linux shows any writer of a local file that mqb owns, or with CAP_LEASE. For a
+// file of another user or on another file system, it shows only a writer that has written since the route began, and
+// hasn't closed the file. A file that ends in zero bytes isn't read while it has a writer.
+//
+// If a writer may be unseen, a file stays open after it is taken away. The next file of that name doesn't wait for it.
+// A run with an end waits instead until such files are 10 s old. They wait together, and older ones don't wait.
+//
+// Record numbers continue from one file of a name to the next, but skip two, or a billion before a corrected file.
 package filesource
 
 import (
