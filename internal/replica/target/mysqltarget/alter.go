@@ -37,7 +37,7 @@ func (s *session) alter(ctx context.Context, placed db.Placement, change db.Alte
 
 	for _, isNarrow := range []bool{false, true} {
 		var clause string
-		if clause, err = s.alterClause(ctx, existing, placed, change, isNarrow); clause == "" {
+		if clause, err = s.ddl.alterClause(ctx, existing, placed, change, isNarrow); clause == "" {
 			break
 		}
 
@@ -46,7 +46,7 @@ func (s *session) alter(ctx context.Context, placed db.Placement, change db.Alte
 		}
 	}
 
-	if isCollationRefused(err) && s.changesOnlyCollation(existing, placed.From, change) {
+	if isCollationRefused(err) && s.ddl.changesOnlyCollation(existing, placed.From, change) {
 		s.Log.Warn("a column keeps its collation in the target", "table", placed.Name.String(), "column", placed.From.Columns[change.Column].Name, "reason", err.Error())
 		return nil
 	}
@@ -79,13 +79,13 @@ func isCollationRefused(err error) bool {
 	return false
 }
 
-func (s *session) changesOnlyCollation(existing *sqltarget.Table, from *db.Table, change db.Alteration) bool {
+func (b *ddlBuilder) changesOnlyCollation(existing *sqltarget.Table, from *db.Table, change db.Alteration) bool {
 	if change.Kind != db.ChangeType {
 		return false
 	}
 
 	present := existing.Find(from.Columns[change.Column].Name)
-	return present != nil && isSameType(&present.Column.Column, new(s.server.typeOf(from, change.Column, false).Column))
+	return present != nil && isSameType(&present.Column.Column, new(b.server.typeOf(from, change.Column, false).Column))
 }
 
 // checkLinkedTables returns db.ErrTouched if a foreign key links a table to one in the transaction.
@@ -95,7 +95,7 @@ func (s *session) checkLinkedTables(ctx context.Context, name db.Name) error {
 		return nil
 	}
 
-	qualified := func(name db.Name) string { return strings.ToLower(s.databaseOf(name) + "." + name.Table) }
+	qualified := func(name db.Name) string { return strings.ToLower(s.target.databaseOf(name) + "." + name.Table) }
 	touched := map[string]bool{}
 	for table := range s.touched {
 		touched[qualified(table)] = true
@@ -113,7 +113,7 @@ func (s *session) checkLinkedTables(ctx context.Context, name db.Name) error {
 }
 
 func (s *session) AlterStatements(ctx context.Context, existing *sqltarget.Table, placed db.Placement, change db.Alteration) ([]string, error) {
-	clause, err := s.alterClause(ctx, existing, placed, change, false)
+	clause, err := s.ddl.alterClause(ctx, existing, placed, change, false)
 	if clause == "" {
 		return nil, err
 	}
@@ -122,24 +122,24 @@ func (s *session) AlterStatements(ctx context.Context, existing *sqltarget.Table
 }
 
 // alterClause returns what follows the table's name in ALTER TABLE, or "" if there is nothing to do.
-func (s *session) alterClause(ctx context.Context, existing *sqltarget.Table, placed db.Placement, change db.Alteration, isNarrow bool) (string, error) {
+func (b *ddlBuilder) alterClause(ctx context.Context, existing *sqltarget.Table, placed db.Placement, change db.Alteration, isNarrow bool) (string, error) {
 	switch change.Kind {
 	case db.AddColumn:
-		return s.addColumnClause(placed.From, change.Column, isNarrow)
+		return b.addColumnClause(placed.From, change.Column, isNarrow)
 	case db.RenameColumn:
-		return "RENAME COLUMN " + s.QuoteName(change.Name) + " TO " + s.QuoteName(placed.From.Columns[change.Column].Name), nil
+		return "RENAME COLUMN " + b.QuoteName(change.Name) + " TO " + b.QuoteName(placed.From.Columns[change.Column].Name), nil
 	case db.ChangeType:
-		return s.changeTypeClause(ctx, existing, placed, change.Column, isNarrow)
+		return b.changeTypeClause(ctx, existing, placed, change.Column, isNarrow)
 	case db.AllowNull:
-		return s.allowNullClause(ctx, existing, change.Name)
+		return b.allowNullClause(ctx, existing, change.Name)
 	case db.DropIndex:
 		if !hasCreatedIndex(existing, placed.From, sqltarget.ShortName(change.Name)) {
 			return "", nil
 		}
 
-		return "DROP INDEX " + s.QuoteName(sqltarget.ShortName(change.Name)), nil
+		return "DROP INDEX " + b.QuoteName(sqltarget.ShortName(change.Name)), nil
 	case db.RenameTable:
-		return "RENAME TO " + s.QuoteName(s.databaseOf(placed.Name)) + "." + s.QuoteName(placed.Name.Table), nil
+		return "RENAME TO " + b.QuoteName(b.target.databaseOf(placed.Name)) + "." + b.QuoteName(placed.Name.Table), nil
 	}
 
 	return "", sqltarget.UnknownAlterationError(change)
@@ -155,11 +155,11 @@ func hasCreatedIndex(existing *sqltarget.Table, from *db.Table, name string) boo
 }
 
 // addColumnClause fills the column through its default, so that one statement does it all.
-func (s *session) addColumnClause(from *db.Table, i int, isNarrow bool) (string, error) {
-	typ := s.server.typeOf(from, i, isNarrow)
-	add := "ADD COLUMN " + s.QuoteName(from.Columns[i].Name) + " " + typ.withNullability(true)
+func (b *ddlBuilder) addColumnClause(from *db.Table, i int, isNarrow bool) (string, error) {
+	typ := b.server.typeOf(from, i, isNarrow)
+	add := "ADD COLUMN " + b.QuoteName(from.Columns[i].Name) + " " + typ.withNullability(true)
 
-	fill, err := s.FillOf(from, i, typ.Column)
+	fill, err := b.shared.FillOf(from, i, typ.Column)
 	switch {
 	case err != nil:
 		return "", err
@@ -170,7 +170,7 @@ func (s *session) addColumnClause(from *db.Table, i int, isNarrow bool) (string,
 	}
 
 	// A long type takes only an expression. The server stores that as text, and damages quotes and backslashes in it.
-	value, err := s.Converter.ValueFor(from, i, from.Columns[i].Fill, &typ.Column)
+	value, err := b.shared.Converter.ValueFor(from, i, from.Columns[i].Fill, &typ.Column)
 	if typ.Type == message.TypeBytes {
 		return fmt.Sprintf("%s DEFAULT (UNHEX('%x'))", add, value.Text), err
 	}
@@ -178,20 +178,20 @@ func (s *session) addColumnClause(from *db.Table, i int, isNarrow bool) (string,
 	return fmt.Sprintf("%s DEFAULT (CONVERT(UNHEX('%x') USING utf8mb4))", add, value.Text), err
 }
 
-func (s *session) changeTypeClause(ctx context.Context, existing *sqltarget.Table, placed db.Placement, i int, isNarrow bool) (string, error) {
-	name, typ := placed.From.Columns[i].Name, s.server.typeOf(placed.From, i, isNarrow)
+func (b *ddlBuilder) changeTypeClause(ctx context.Context, existing *sqltarget.Table, placed db.Placement, i int, isNarrow bool) (string, error) {
+	name, typ := placed.From.Columns[i].Name, b.server.typeOf(placed.From, i, isNarrow)
 	present := existing.Find(name)
 	if present == nil {
-		return "MODIFY COLUMN " + s.QuoteName(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
+		return "MODIFY COLUMN " + b.QuoteName(name) + " " + typ.withNullability(placed.From.Columns[i].Nullable), nil
 	}
 
-	attributes, err := s.attributesOf(ctx, existing, present)
+	attributes, err := b.attributesOf(ctx, existing, present)
 	if err != nil {
 		return "", err
 	}
 
 	// Another system has no say in the collation that the target's owner has chosen.
-	if placed.From.System != s.System && present.Type == typ.Type && present.Details != "" && typ.details != "" {
+	if placed.From.System != b.System && present.Type == typ.Type && present.Details != "" && typ.details != "" {
 		typ.details = present.Details
 	}
 
@@ -217,9 +217,9 @@ func (s *session) changeTypeClause(ctx context.Context, existing *sqltarget.Tabl
 			continue
 		}
 
-		clause += ", DROP INDEX " + s.QuoteName(indexName(index))
-		if definition, err := s.indexDefinition(&changed, placed, index); err != nil {
-			s.WarnOfIndex(placed.Name, index, err)
+		clause += ", DROP INDEX " + b.QuoteName(indexName(index))
+		if definition, err := b.indexDefinition(&changed, placed, index); err != nil {
+			b.shared.WarnOfIndex(placed.Name, index, err)
 		} else {
 			clause += ", ADD " + definition
 		}
@@ -228,13 +228,13 @@ func (s *session) changeTypeClause(ctx context.Context, existing *sqltarget.Tabl
 	return clause, nil
 }
 
-func (s *session) allowNullClause(ctx context.Context, existing *sqltarget.Table, name string) (string, error) {
+func (b *ddlBuilder) allowNullClause(ctx context.Context, existing *sqltarget.Table, name string) (string, error) {
 	present := existing.Find(name)
 	if present == nil {
 		return "", sqltarget.MissingColumnError(name)
 	}
 
-	attributes, err := s.attributesOf(ctx, existing, present)
+	attributes, err := b.attributesOf(ctx, existing, present)
 	if err != nil {
 		return "", err
 	}
@@ -251,8 +251,8 @@ var (
 
 // attributesOf returns what follows the type in the definition of a column, such as its default and its
 // comment. MODIFY COLUMN removes what it doesn't repeat.
-func (s *session) attributesOf(ctx context.Context, t *sqltarget.Table, of *sqltarget.Column) (string, error) {
-	definition, err := s.catalog().ShowCreate(ctx, t.Name.Schema, t.Name.Table)
+func (b *ddlBuilder) attributesOf(ctx context.Context, t *sqltarget.Table, of *sqltarget.Column) (string, error) {
+	definition, err := b.catalog.ShowCreate(ctx, t.Name.Schema, t.Name.Table)
 	if err != nil {
 		return "", err
 	}

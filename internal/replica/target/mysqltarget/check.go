@@ -2,6 +2,7 @@ package mysqltarget
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,6 +39,17 @@ func neededRights() (rights []string) {
 	return append(rights, temporaryProbe.right)
 }
 
+// checker finds what would stop a sync, or spoil its rows. It changes nothing.
+type checker struct {
+	sqltarget.Syntax
+	target *target
+	server mysqlServer
+	conn   *sql.Conn
+	ddl    *ddlBuilder
+	// shared has the checks that SQLite needs too.
+	shared *sqltarget.Session
+}
+
 func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
 	var found sqltarget.Problems
 	s, err := t.connect(ctx, 0)
@@ -58,7 +70,8 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 
 	defer s.Close()
 
-	for _, check := range []func(context.Context, *sqltarget.Problems, []db.Placement) error{s.checkSettings, s.checkRights, s.checkTables} {
+	c := &checker{Syntax: s.Syntax, target: t, server: s.server, conn: s.schema, ddl: s.ddl, shared: s.Session}
+	for _, check := range []func(context.Context, *sqltarget.Problems, []db.Placement) error{c.checkSettings, c.checkRights, c.checkTables} {
 		if err := check(ctx, &found, tables); err != nil {
 			return nil, s.Wrap(err, "check "+t.config.Address(), db.Name{})
 		}
@@ -79,9 +92,9 @@ func (t *target) checkServer(ctx context.Context, found sqltarget.Problems) ([]d
 	return found, sqltarget.Classified(err, classifyMySQL)
 }
 
-func (s *session) checkSettings(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
-	found.CheckNames(tables, s.identify)
-	return checkSettings(ctx, s.schema, found)
+func (c *checker) checkSettings(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
+	found.CheckNames(tables, c.identify)
+	return checkSettings(ctx, c.conn, found)
 }
 
 func checkSettings(ctx context.Context, server mysql.Asker, found *sqltarget.Problems) error {
@@ -117,20 +130,22 @@ func checkSettings(ctx context.Context, server mysql.Asker, found *sqltarget.Pro
 }
 
 // identify returns the same for all names of one table.
-func (s *session) identify(name db.Name) string {
-	if name.Schema = s.databaseOf(name); s.server.foldsNames {
-		return strings.ToLower(s.QuotePlaced(name))
+func (c *checker) identify(name db.Name) string {
+	if name.Schema = c.target.databaseOf(name); c.server.foldsNames {
+		return strings.ToLower(c.QuotePlaced(name))
 	}
 
-	return s.QuotePlaced(name)
+	return c.QuotePlaced(name)
 }
 
-// grantSQL returns the statement that gives the session's user some rights.
-func (s *session) grantSQL(ctx context.Context, rights, database string) (string, error) {
+// grantSQL returns the statement that gives the connection's user some rights.
+func grantSQL(ctx context.Context, conn *sql.Conn, rights, database string) (string, error) {
 	var account string
-	err := s.schema.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&account)
+	err := conn.QueryRowContext(ctx, "SELECT CURRENT_USER()").Scan(&account)
 	at := max(strings.LastIndexByte(account, '@'), 0)
-	return fmt.Sprintf("GRANT %s ON %s.* TO %s@%s;", rights, s.QuoteName(database), s.QuoteName(account[:at]), s.QuoteName(strings.TrimPrefix(account[at:], "@"))), err
+	quote := sqltarget.MySQL.QuoteName
+
+	return fmt.Sprintf("GRANT %s ON %s.* TO %s@%s;", rights, quote(database), quote(account[:at]), quote(strings.TrimPrefix(account[at:], "@"))), err
 }
 
 func isDenied(err error) bool {
@@ -138,8 +153,8 @@ func isDenied(err error) bool {
 	return code == codeDatabaseDenied || code == mysql.CodeTableDenied || code == codeColumnDenied
 }
 
-func (s *session) lacks(ctx context.Context, needed probe, database string) (bool, error) {
-	_, err := s.schema.ExecContext(ctx, fmt.Sprintf(needed.statement, s.QuotePlaced(db.Name{Schema: database, Table: db.OwnPrefix + "never_created"})))
+func (c *checker) lacks(ctx context.Context, needed probe, database string) (bool, error) {
+	_, err := c.conn.ExecContext(ctx, fmt.Sprintf(needed.statement, c.QuotePlaced(db.Name{Schema: database, Table: db.OwnPrefix + "never_created"})))
 	if mysql.Code(err) == 0 {
 		return false, err
 	}
@@ -147,12 +162,12 @@ func (s *session) lacks(ctx context.Context, needed probe, database string) (boo
 	return isDenied(err), nil
 }
 
-func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
-	own := s.target.config.Database()
+func (c *checker) checkRights(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
+	own := c.target.config.Database()
 	databases := []string{own}
 	hasKeyless := false
 	for _, table := range tables {
-		databases, hasKeyless = append(databases, s.databaseOf(table.Name)), hasKeyless || len(table.From.Key) == 0
+		databases, hasKeyless = append(databases, c.target.databaseOf(table.Name)), hasKeyless || len(table.From.Key) == 0
 	}
 
 	slices.Sort(databases)
@@ -164,7 +179,7 @@ func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, ta
 
 		var missing []string
 		for _, probe := range needed {
-			if isMissing, err := s.lacks(ctx, probe, database); err != nil {
+			if isMissing, err := c.lacks(ctx, probe, database); err != nil {
 				return err
 			} else if isMissing {
 				missing = append(missing, probe.right)
@@ -172,19 +187,19 @@ func (s *session) checkRights(ctx context.Context, found *sqltarget.Problems, ta
 		}
 
 		if rights := strings.Join(missing, ", "); rights != "" {
-			grant, err := s.grantSQL(ctx, rights, database)
+			grant, err := grantSQL(ctx, c.conn, rights, database)
 			if err != nil {
 				return err
 			}
 
-			found.Add(grant, "user %s lacks %s on the target's database %s", s.target.config.User(), rights, database)
+			found.Add(grant, "user %s lacks %s on the target's database %s", c.target.config.User(), rights, database)
 		}
 	}
 
 	return nil
 }
 
-func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
+func (c *checker) checkTables(ctx context.Context, found *sqltarget.Problems, tables []db.Placement) error {
 	var present []db.Name
 	unknownCollations := map[string]bool{}
 	for _, placed := range tables {
@@ -193,14 +208,14 @@ func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, ta
 			checkName(found, "column "+column.Name+" of "+placed.From.Name.String(), column.Name)
 		}
 
-		existing, err := s.CheckExisting(ctx, found, placed)
+		existing, err := c.shared.CheckExisting(ctx, found, placed)
 		switch {
 		case err != nil:
 		case existing != nil:
 			present = append(present, placed.Name)
-			err = s.checkExistingTable(ctx, found, placed, existing)
-		case placed.From.System == s.System:
-			s.checkCollations(found, placed.From, unknownCollations)
+			err = c.checkExistingTable(ctx, found, placed, existing)
+		case placed.From.System == c.System:
+			c.checkCollations(found, placed.From, unknownCollations)
 		}
 
 		if err != nil {
@@ -208,7 +223,7 @@ func (s *session) checkTables(ctx context.Context, found *sqltarget.Problems, ta
 		}
 	}
 
-	return s.checkRows(ctx, found, present)
+	return c.checkRows(ctx, found, present)
 }
 
 func checkName(found *sqltarget.Problems, what, name string) {
@@ -218,20 +233,20 @@ func checkName(found *sqltarget.Problems, what, name string) {
 }
 
 // checkCollations warns once of each collation that the target lacks.
-func (s *session) checkCollations(found *sqltarget.Problems, from *db.Table, reported map[string]bool) {
+func (c *checker) checkCollations(found *sqltarget.Problems, from *db.Table, reported map[string]bool) {
 	for _, column := range from.Columns {
-		if _, collation := sqltarget.SplitDetails(column.Details); collation != "" && !s.server.knows(column.Details) && !reported[collation] {
+		if _, collation := sqltarget.SplitDetails(column.Details); collation != "" && !c.server.knows(column.Details) && !reported[collation] {
 			reported[collation] = true
 			found.Warn("-- to choose another one, create the tables before the sync",
-				"the target has no collation %s, so columns such as %s of %s get %s, which tells upper from lower case", collation, column.Name, from.Name, s.server.exactCollation)
+				"the target has no collation %s, so columns such as %s of %s get %s, which tells upper from lower case", collation, column.Name, from.Name, c.server.exactCollation)
 		}
 	}
 }
 
-func (s *session) checkExistingTable(ctx context.Context, found *sqltarget.Problems, placed db.Placement, existing *sqltarget.Table) error {
-	database, name := s.databaseOf(placed.Name), placed.Name.Table
+func (c *checker) checkExistingTable(ctx context.Context, found *sqltarget.Problems, placed db.Placement, existing *sqltarget.Table) error {
+	database, name := c.target.databaseOf(placed.Name), placed.Name.Table
 
-	listed, err := s.catalog().Find(ctx, database, name)
+	listed, err := c.ddl.catalog.Find(ctx, database, name)
 	if err != nil {
 		return err
 	}
@@ -240,16 +255,16 @@ func (s *session) checkExistingTable(ctx context.Context, found *sqltarget.Probl
 		found.AddSpoiling("ALTER TABLE "+existing.Quoted+" ENGINE = InnoDB;", "table %s has the engine %s, which has no transactions", placed.Name, listed.Engine)
 	}
 
-	for _, i := range s.LenientKey(placed.From, existing) {
+	for _, i := range c.shared.LenientKey(placed.From, existing) {
 		key := existing.Find(placed.From.Columns[i].Name)
-		attributes, _ := s.attributesOf(ctx, existing, key)
-		found.Warn(fmt.Sprintf("ALTER TABLE %s MODIFY COLUMN %s %s %s%s;", existing.Quoted, key.Quoted, key.Native, s.server.detailsOf(placed.From, i), attributes),
+		attributes, _ := c.ddl.attributesOf(ctx, existing, key)
+		found.Warn(fmt.Sprintf("ALTER TABLE %s MODIFY COLUMN %s %s %s%s;", existing.Quoted, key.Quoted, key.Native, c.server.detailsOf(placed.From, i), attributes),
 			"the key %s of table %s takes some different texts for equal, so the sync stops if the source has two of them", key.Name, placed.Name)
 	}
 
-	triggers, err := s.catalog().Triggers(ctx, database, name)
+	triggers, err := c.ddl.catalog.Triggers(ctx, database, name)
 	for _, trigger := range triggers {
-		found.WarnOfTrigger(placed.Name, s.QuoteTable(database, trigger))
+		found.WarnOfTrigger(placed.Name, c.QuoteTable(database, trigger))
 	}
 
 	return err

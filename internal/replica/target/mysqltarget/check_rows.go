@@ -17,22 +17,22 @@ import (
 var triggerGrant = regexp.MustCompile(`^(GRANT|REVOKE) [A-Z_, ]*(?:TRIGGER|ALL PRIVILEGES)[A-Z_, ]* ON (.+)\.\* (?:TO|FROM) `)
 
 // checkRows finds what else writes the tables that exist.
-func (s *session) checkRows(ctx context.Context, found *sqltarget.Problems, existing []db.Name) error {
+func (c *checker) checkRows(ctx context.Context, found *sqltarget.Problems, existing []db.Name) error {
 	isSynced, databases := map[string]bool{}, map[string]bool{}
 	for _, name := range existing {
-		isSynced[s.identify(name)], databases[s.databaseOf(name)] = true, true
+		isSynced[c.identify(name)], databases[c.target.databaseOf(name)] = true, true
 	}
 
 	for _, database := range slices.Sorted(maps.Keys(databases)) {
-		if err := s.checkTriggerRight(ctx, found, database); err != nil {
+		if err := c.checkTriggerRight(ctx, found, database); err != nil {
 			return err
 		}
 
 		table, parent := db.Name{Schema: database}, db.Name{}
-		rows := sqlrows.Query(ctx, s.schema, `SELECT DISTINCT table_name, unique_constraint_schema, referenced_table_name FROM information_schema.referential_constraints
+		rows := sqlrows.Query(ctx, c.conn, `SELECT DISTINCT table_name, unique_constraint_schema, referenced_table_name FROM information_schema.referential_constraints
 			WHERE constraint_schema = ? AND (update_rule NOT IN ('RESTRICT', 'NO ACTION') OR delete_rule NOT IN ('RESTRICT', 'NO ACTION'))`, database)
 		err := rows.Each([]any{&table.Table, &parent.Schema, &parent.Table}, func() {
-			if isSynced[s.identify(table)] && !isSynced[s.identify(parent)] {
+			if isSynced[c.identify(table)] && !isSynced[c.identify(parent)] {
 				*found = append(*found, db.CascadeWarning(table.String(), parent.String()))
 			}
 		})
@@ -47,10 +47,10 @@ func (s *session) checkRows(ctx context.Context, found *sqltarget.Problems, exis
 // grantPattern turns the database of a grant into a pattern for db.MatchesName.
 var grantPattern = strings.NewReplacer("``", "`", "`", "", `"`, "", `\%`, "%", `\`, "", "%", "*")
 
-func (s *session) checkTriggerRight(ctx context.Context, found *sqltarget.Problems, database string) error {
+func (c *checker) checkTriggerRight(ctx context.Context, found *sqltarget.Problems, database string) error {
 	var line string
 	var isGranted, isRevoked bool
-	err := sqlrows.Query(ctx, s.schema, "SHOW GRANTS").Each([]any{&line}, func() {
+	err := sqlrows.Query(ctx, c.conn, "SHOW GRANTS").Each([]any{&line}, func() {
 		if match := triggerGrant.FindStringSubmatch(line); match != nil && db.MatchesName(grantPattern.Replace(match[2]), database) {
 			isGranted, isRevoked = true, isRevoked || match[1] == "REVOKE"
 		}
@@ -59,7 +59,7 @@ func (s *session) checkTriggerRight(ctx context.Context, found *sqltarget.Proble
 		return err
 	}
 
-	grant, err := s.grantSQL(ctx, "TRIGGER", database)
-	found.Warn(grant, "the triggers of the target's database %s were not checked in full, because user %s lacks the right to see them", database, s.target.config.User())
+	grant, err := grantSQL(ctx, c.conn, "TRIGGER", database)
+	found.Warn(grant, "the triggers of the target's database %s were not checked in full, because user %s lacks the right to see them", database, c.target.config.User())
 	return err
 }

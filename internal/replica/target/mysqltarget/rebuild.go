@@ -22,14 +22,9 @@ import (
 // One swap would lose triggers and foreign keys, which follow a renamed table. They can't be copied, since the server
 // hides them from a user with ordinary rights.
 
-var (
-	_ db.Rebuilder = (*session)(nil)
-	_ db.Purger    = (*session)(nil)
-)
-
 // sparePrefix begins the names of the tables of this sync's rebuilds.
 func (s *session) sparePrefix() string {
-	return fmt.Sprintf("%srebuild_%.6x_", db.OwnPrefix, sha256.Sum256([]byte(s.target.config.Database()+"/"+s.Sync)))
+	return fmt.Sprintf("%srebuild_%.6x_", db.OwnPrefix, sha256.Sum256([]byte(s.target.config.Database()+"/"+s.target.options.Sync)))
 }
 
 // spareNames returns the names that the stand-in and the original have while the other one is the table.
@@ -60,14 +55,14 @@ func (s *session) placeStandIn(ctx context.Context, staged db.Staged) error {
 		return err
 	}
 
-	keys, err := s.foreignKeysInTheWay(ctx, r)
+	keys, err := s.ddl.foreignKeysInTheWay(ctx, r)
 	if err != nil {
 		return err
 	} else if len(keys) > 0 {
-		return fault.Permanent(fmt.Errorf("the foreign key %s needs its present types and key", keys[0].Name), sqltarget.JoinEach(keys, "; ", s.dropForeignKey))
+		return fault.Permanent(fmt.Errorf("the foreign key %s needs its present types and key", keys[0].Name), sqltarget.JoinEach(keys, "; ", s.ddl.dropForeignKey))
 	}
 
-	clauses, weakened, err := s.reshapeClauses(ctx, r)
+	clauses, weakened, err := s.ddl.reshapeClauses(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -82,17 +77,17 @@ func (s *session) placeStandIn(ctx context.Context, staged db.Staged) error {
 
 	standIn, original := s.spareNames(staged.Name)
 	return s.define(ctx, staged.Name, slices.Concat(
-		[]string{"CREATE TABLE " + s.QuotePlaced(standIn) + " LIKE " + r.Existing.Quoted, s.alterTable(standIn, clauses)},
+		[]string{"CREATE TABLE " + s.QuotePlaced(standIn) + " LIKE " + r.Existing.Quoted, s.ddl.alterTable(standIn, clauses)},
 		s.FillStatements(r, staged.Staging, standIn, matchRetyped),
-		[]string{s.swapTables(staged.Name, original, standIn)})...)
+		[]string{s.ddl.swapTables(staged.Name, original, standIn)})...)
 }
 
-func (s *session) alterTable(name db.Name, clauses []string) string {
-	return "ALTER TABLE " + s.QuotePlaced(name) + " " + strings.Join(clauses, ", ")
+func (b *ddlBuilder) alterTable(name db.Name, clauses []string) string {
+	return "ALTER TABLE " + b.QuotePlaced(name) + " " + strings.Join(clauses, ", ")
 }
 
-func (s *session) swapTables(name, aside, successor db.Name) string {
-	return fmt.Sprintf("RENAME TABLE %s TO %s, %s TO %[1]s", s.QuotePlaced(name), s.QuotePlaced(aside), s.QuotePlaced(successor))
+func (b *ddlBuilder) swapTables(name, aside, successor db.Name) string {
+	return fmt.Sprintf("RENAME TABLE %s TO %s, %s TO %[1]s", b.QuotePlaced(name), b.QuotePlaced(aside), b.QuotePlaced(successor))
 }
 
 // matchRetyped compares a key with that of its former type, in a way that can use an index and never fails.
@@ -136,24 +131,24 @@ func (s *session) restoreOriginal(ctx context.Context, parked *sqltarget.Table, 
 		return err
 	}
 
-	has, err := s.readDefinition(ctx, parked.Name)
+	has, err := s.ddl.readDefinition(ctx, parked.Name)
 	if err != nil {
 		return err
 	}
 
-	wanted, err := s.readDefinition(ctx, name)
+	wanted, err := s.ddl.readDefinition(ctx, name)
 	if err != nil {
 		return err
 	}
 
-	return s.define(ctx, name, "DELETE FROM "+parked.Quoted, s.alterTable(parked.Name, matchingClauses(has, wanted)),
+	return s.define(ctx, name, "DELETE FROM "+parked.Quoted, s.ddl.alterTable(parked.Name, matchingClauses(has, wanted)),
 		fmt.Sprintf("INSERT INTO %s (%s) SELECT %[2]s FROM %s", parked.Quoted, present.StoredColumns(), present.Quoted),
-		s.swapTables(name, standIn, parked.Name))
+		s.ddl.swapTables(name, standIn, parked.Name))
 }
 
-func (s *session) readDefinition(ctx context.Context, name db.Name) (binlog.Definition, error) {
-	create, err := s.Definition(ctx, name)
-	return binlog.ParseDefinition(create, s.databaseOf(name)), err
+func (b *ddlBuilder) readDefinition(ctx context.Context, name db.Name) (binlog.Definition, error) {
+	create, err := b.showCreate(ctx, name)
+	return binlog.ParseDefinition(create, b.target.databaseOf(name)), err
 }
 
 // matchingClauses give a table the columns, the key and the indexes of another one.

@@ -39,7 +39,7 @@ func (s *session) explainRebuild(ctx context.Context, placed db.Placement, retyp
 		}
 	}
 
-	keys, err := s.foreignKeysInTheWay(ctx, r)
+	keys, err := s.ddl.foreignKeysInTheWay(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -49,24 +49,24 @@ func (s *session) explainRebuild(ctx context.Context, placed db.Placement, retyp
 	for _, key := range keys {
 		statements = append(statements,
 			fmt.Sprintf("SET @mqb = IF(EXISTS (SELECT 1 FROM information_schema.referential_constraints WHERE constraint_schema = %s AND constraint_name = %s), %s, 'DO 0')",
-				s.QuoteText(key.Schema), s.QuoteText(key.Name), s.QuoteText(s.dropForeignKey(key))),
+				s.QuoteText(key.Schema), s.QuoteText(key.Name), s.QuoteText(s.ddl.dropForeignKey(key))),
 			"PREPARE mqb FROM @mqb", "EXECUTE mqb")
 	}
 
-	clauses, _, err := s.reshapeClauses(ctx, r)
-	return append(statements, "TRUNCATE TABLE "+r.Existing.Quoted, s.alterTable(placed.Name, clauses), "SET foreign_key_checks = 1"), err
+	clauses, _, err := s.ddl.reshapeClauses(ctx, r)
+	return append(statements, "TRUNCATE TABLE "+r.Existing.Quoted, s.ddl.alterTable(placed.Name, clauses), "SET foreign_key_checks = 1"), err
 }
 
 // reshapeClauses returns the parts of an ALTER TABLE for a table without rows. weakened has the indexes that
 // they drop, or that stop being unique.
-func (s *session) reshapeClauses(ctx context.Context, r *sqltarget.Reshaping) (clauses, weakened []string, err error) {
+func (b *ddlBuilder) reshapeClauses(ctx context.Context, r *sqltarget.Reshaping) (clauses, weakened []string, err error) {
 	for i := range r.Existing.Columns {
 		present := &r.Existing.Columns[i]
 		if !r.IsRetyped(present.Name) && (!r.IsRekeyed || !sqltarget.ContainsName(append(r.NewKey(), r.Existing.PrimaryKey()...), present.Name)) {
 			continue
 		}
 
-		attributes, err := s.attributesOf(ctx, r.Existing, present)
+		attributes, err := b.attributesOf(ctx, r.Existing, present)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -74,7 +74,7 @@ func (s *session) reshapeClauses(ctx context.Context, r *sqltarget.Reshaping) (c
 		clauses = append(clauses, "MODIFY COLUMN "+present.Quoted+" "+reshapeColumn(r, present, attributes))
 	}
 
-	definition, err := s.readDefinition(ctx, r.Existing.Name)
+	definition, err := b.readDefinition(ctx, r.Existing.Name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -86,7 +86,7 @@ func (s *session) reshapeClauses(ctx context.Context, r *sqltarget.Reshaping) (c
 		}
 
 		text := reshapeIndex(r, index, item)
-		if clauses = append(clauses, "DROP INDEX "+s.QuoteName(index.Name)); text != "" {
+		if clauses = append(clauses, "DROP INDEX "+b.QuoteName(index.Name)); text != "" {
 			clauses = append(clauses, "ADD "+text)
 		}
 
@@ -95,10 +95,10 @@ func (s *session) reshapeClauses(ctx context.Context, r *sqltarget.Reshaping) (c
 		}
 	}
 
-	return append(clauses, s.keyClauses(r)...), weakened, nil
+	return append(clauses, b.keyClauses(r)...), weakened, nil
 }
 
-func (s *session) keyClauses(r *sqltarget.Reshaping) (clauses []string) {
+func (b *ddlBuilder) keyClauses(r *sqltarget.Reshaping) (clauses []string) {
 	if !r.IsRekeyed {
 		return nil
 	}
@@ -111,7 +111,7 @@ func (s *session) keyClauses(r *sqltarget.Reshaping) (clauses []string) {
 		clauses = append(clauses, "DROP COLUMN "+rowNumberColumn)
 	}
 
-	if key := s.keyDefinition(r.From); key != "" {
+	if key := b.keyDefinition(r.From); key != "" {
 		clauses = append(clauses, "ADD "+key)
 	}
 
@@ -187,13 +187,13 @@ func reshapeIndex(r *sqltarget.Reshaping, existing sqltarget.Index, item *binlog
 	return kind + sqltext.MySQL.QuoteName(item.Name) + parts
 }
 
-func (s *session) dropForeignKey(key mysql.Reference) string {
-	return "ALTER TABLE " + s.QuoteTable(key.Schema, key.Table) + " DROP FOREIGN KEY " + s.QuoteName(key.Name)
+func (b *ddlBuilder) dropForeignKey(key mysql.Reference) string {
+	return "ALTER TABLE " + b.QuoteTable(key.Schema, key.Table) + " DROP FOREIGN KEY " + b.QuoteName(key.Name)
 }
 
 // foreignKeysInTheWay returns those from and to a table for which the server would refuse its new shape.
-func (s *session) foreignKeysInTheWay(ctx context.Context, r *sqltarget.Reshaping) ([]mysql.Reference, error) {
-	return s.catalog().ReferencesUsing(ctx, s.databaseOf(r.Existing.Name), r.Existing.Name.Table, func(name string) bool {
+func (b *ddlBuilder) foreignKeysInTheWay(ctx context.Context, r *sqltarget.Reshaping) ([]mysql.Reference, error) {
+	return b.catalog.ReferencesUsing(ctx, b.target.databaseOf(r.Existing.Name), r.Existing.Name.Table, func(name string) bool {
 		return r.IsRetyped(name) || r.IsRekeyed && sqltarget.ContainsName(r.Existing.PrimaryKey(), name)
 	})
 }

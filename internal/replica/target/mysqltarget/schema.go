@@ -20,17 +20,27 @@ var typeBytes = map[string]int{
 	"tinyblob": 1<<8 - 1, "blob": 1<<16 - 1, "mediumblob": 1<<24 - 1,
 }
 
+// ddlBuilder writes the statements that create and alter tables. It reads the catalog, and changes nothing.
+type ddlBuilder struct {
+	sqltarget.Syntax
+	target  *target
+	server  mysqlServer
+	catalog mysql.Catalog
+	// shared converts defaults, and reports errors and warnings.
+	shared *sqltarget.Session
+}
+
 // databaseOf returns the database of a table.
-func (s *session) databaseOf(name db.Name) string {
-	return cmp.Or(name.Schema, s.target.config.Database())
+func (t *target) databaseOf(name db.Name) string {
+	return cmp.Or(name.Schema, t.config.Database())
 }
 
 func (s *session) catalog() mysql.Catalog { return mysql.Catalog{DB: s.schema} }
 
 func (s *session) ReadTable(ctx context.Context, name db.Name) (*sqltarget.Table, error) {
-	found, err := s.catalog().Table(ctx, s.databaseOf(name), name.Table)
+	found, err := s.catalog().Table(ctx, s.target.databaseOf(name), name.Table)
 	if err == nil && s.server.isMariaDB && name.Table != db.StateTable {
-		err = s.catalog().FindJSON(ctx, s.databaseOf(name), name.Table, found)
+		err = s.catalog().FindJSON(ctx, s.target.databaseOf(name), name.Table, found)
 	}
 
 	if err != nil || len(found.Columns) == 0 {
@@ -73,7 +83,7 @@ func (s *session) describeColumn(read mysql.Column) sqltarget.Column {
 }
 
 func (s *session) IsView(ctx context.Context, name db.Name) (bool, error) {
-	found, err := s.catalog().Find(ctx, s.databaseOf(name), name.Table)
+	found, err := s.catalog().Find(ctx, s.target.databaseOf(name), name.Table)
 	return found.Kind == mysql.KindView, err
 }
 
@@ -81,7 +91,7 @@ func (s *session) IsView(ctx context.Context, name db.Name) (bool, error) {
 // that connected after its term had ended must be stopped before it.
 func (s *session) changeSchema(ctx context.Context, action string, name db.Name, change func() error) error {
 	clear(s.Plans)
-	term, _, err := s.ReadState(ctx, []string{""})
+	term, _, err := s.Store.ReadState(ctx, []string{""})
 	switch {
 	case err != nil:
 	case s.term != 0 && term > s.term:
@@ -110,12 +120,16 @@ func (s *session) define(ctx context.Context, table db.Name, statements ...strin
 
 // Definition returns the server's own CREATE TABLE for a table that exists.
 func (s *session) Definition(ctx context.Context, name db.Name) (string, error) {
-	definition, err := s.catalog().ShowCreate(ctx, name.Schema, name.Table)
+	return s.ddl.showCreate(ctx, name)
+}
+
+func (b *ddlBuilder) showCreate(ctx context.Context, name db.Name) (string, error) {
+	definition, err := b.catalog.ShowCreate(ctx, name.Schema, name.Table)
 	if err == nil && definition == "" {
 		err = errors.New("it is a view, or the user may not see it")
 	}
 
-	return definition, s.Wrap(err, "read the definition of table", name)
+	return definition, b.shared.Wrap(err, "read the definition of table", name)
 }
 
 // rowNumberColumn is the invisible key of a table that has none, in a server that requires one.
@@ -148,7 +162,7 @@ func (s *session) createStaging(ctx context.Context, staged db.Staged, existing 
 			return err
 		}
 	case early != nil:
-		err := s.define(ctx, staged.Staging, s.createTable(staged, nil, early, false))
+		err := s.define(ctx, staged.Staging, s.ddl.createTable(staged, nil, early, false))
 		if mysql.Code(err) == 0 {
 			return err
 		}
@@ -156,9 +170,9 @@ func (s *session) createStaging(ctx context.Context, staged db.Staged, existing 
 		s.Log.Warn("the target refuses the definition of a table for now, so sync finish may rebuild it", "table", staged.Name.String(), "reason", err.Error())
 	}
 
-	err := s.define(ctx, staged.Staging, s.createTable(staged, existing, nil, false))
+	err := s.define(ctx, staged.Staging, s.ddl.createTable(staged, existing, nil, false))
 	if mysql.Code(err) == codeRowTooLarge {
-		err = s.define(ctx, staged.Staging, s.createTable(staged, existing, nil, true))
+		err = s.define(ctx, staged.Staging, s.ddl.createTable(staged, existing, nil, true))
 	}
 
 	return err
@@ -173,12 +187,12 @@ func (s *session) createDatabase(ctx context.Context, table db.Name) error {
 }
 
 // createTable takes nil for a table without early parts.
-func (s *session) createTable(staged db.Staged, existing *sqltarget.Table, early *schema.Early, isNarrow bool) string {
+func (b *ddlBuilder) createTable(staged db.Staged, existing *sqltarget.Table, early *schema.Early, isNarrow bool) string {
 	early = cmp.Or(early, &schema.Early{Options: "ENGINE = InnoDB ROW_FORMAT = DYNAMIC CHARACTER SET utf8mb4"})
-	from, hasRoomForKey := staged.From, s.hasRoomForKey(staged, existing)
+	from, hasRoomForKey := staged.From, b.hasRoomForKey(staged, existing)
 	var parts []string
 	for i, source := range from.Columns {
-		typ, isKey := s.server.typeOf(from, i, isNarrow), slices.Contains(from.Key, i)
+		typ, isKey := b.server.typeOf(from, i, isNarrow), slices.Contains(from.Key, i)
 		if lender := existing.Lender(staged, i); lender != nil && (!isKey || hasRoomForKey) {
 			typ = typeOfColumn(lender.Column)
 		}
@@ -188,24 +202,24 @@ func (s *session) createTable(staged db.Staged, existing *sqltarget.Table, early
 			definition = typ.String() + attributes
 		}
 
-		parts = append(parts, cmp.Or(early.Generated[source.Name], s.QuoteName(source.Name)+" "+definition))
+		parts = append(parts, cmp.Or(early.Generated[source.Name], b.QuoteName(source.Name)+" "+definition))
 	}
 
-	if key := cmp.Or(early.Key, s.keyDefinition(from)); key != "" {
+	if key := cmp.Or(early.Key, b.keyDefinition(from)); key != "" {
 		parts = append(parts, key)
 	}
 
-	return fmt.Sprintf("CREATE TABLE %s (%s) %s", s.QuotePlaced(staged.Staging), strings.Join(append(parts, early.Items...), ", "), early.Options)
+	return fmt.Sprintf("CREATE TABLE %s (%s) %s", b.QuotePlaced(staged.Staging), strings.Join(append(parts, early.Items...), ", "), early.Options)
 }
 
 // hasRoomForKey reports whether the key of a staging table can have the types of its lenders.
-func (s *session) hasRoomForKey(staged db.Staged, existing *sqltarget.Table) bool {
+func (b *ddlBuilder) hasRoomForKey(staged db.Staged, existing *sqltarget.Table) bool {
 	size, isProven := 0, existing != nil && existing.HasKeyOf(staged.From)
 	for _, i := range staged.From.Key {
 		if lender := existing.Lender(staged, i); lender != nil {
 			size += typeOfColumn(lender.Column).indexBytes()
 		} else {
-			size, isProven = size+s.server.typeOf(staged.From, i, false).indexBytes(), false
+			size, isProven = size+b.server.typeOf(staged.From, i, false).indexBytes(), false
 		}
 	}
 
@@ -213,11 +227,11 @@ func (s *session) hasRoomForKey(staged db.Staged, existing *sqltarget.Table) boo
 }
 
 // keyDefinition returns the primary key for a table of the source, or "".
-func (s *session) keyDefinition(from *db.Table) string {
+func (b *ddlBuilder) keyDefinition(from *db.Table) string {
 	switch {
 	case len(from.Key) > 0:
-		return "PRIMARY KEY (" + s.QuoteColumns(from, from.Key) + ")"
-	case s.server.requiresKey:
+		return "PRIMARY KEY (" + b.QuoteColumns(from, from.Key) + ")"
+	case b.server.requiresKey:
 		return rowNumberColumn + " bigint unsigned NOT NULL AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 	}
 
@@ -262,7 +276,7 @@ func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
 
 		if staging.HasIndex(schema.CounterIndex) {
 			if err := s.alterLoosely(ctx, staged.Staging, func() error {
-				return s.define(ctx, staged.Staging, s.alterTable(staged.Staging, []string{"DROP INDEX " + schema.CounterIndex}))
+				return s.define(ctx, staged.Staging, s.ddl.alterTable(staged.Staging, []string{"DROP INDEX " + schema.CounterIndex}))
 			}); err != nil {
 				return err
 			}
@@ -295,7 +309,7 @@ func (s *session) createIndexes(ctx context.Context, staged db.Staged, isUnique 
 			continue
 		}
 
-		definition, err := s.indexDefinition(staging, staged.Placement, index)
+		definition, err := s.ddl.indexDefinition(staging, staged.Placement, index)
 		if err != nil {
 			s.WarnOfIndex(staged.Name, index, err)
 			continue
@@ -324,9 +338,9 @@ func isIndexRefused(err error) bool {
 }
 
 // indexDefinition returns what follows ADD in the statement that creates an index.
-func (s *session) indexDefinition(t *sqltarget.Table, placed db.Placement, index db.Index) (string, error) {
-	name := s.QuoteName(indexName(index))
-	if placed.From.System == s.System && index.Native != "" && !needsPrefix(t, index) {
+func (b *ddlBuilder) indexDefinition(t *sqltarget.Table, placed db.Placement, index db.Index) (string, error) {
+	name := b.QuoteName(indexName(index))
+	if placed.From.System == b.System && index.Native != "" && !needsPrefix(t, index) {
 		if kind, rest, _ := strings.Cut(index.Native, " "); kind == "FULLTEXT" || kind == "SPATIAL" {
 			return kind + " INDEX " + name + " " + rest, nil
 		}
@@ -358,7 +372,7 @@ func (s *session) indexDefinition(t *sqltarget.Table, placed db.Placement, index
 	}
 
 	if isUnique != index.IsUnique {
-		s.Log.Warn("index is not unique in the target", "table", placed.Name.String(), "index", index.Name,
+		b.shared.Log.Warn("index is not unique in the target", "table", placed.Name.String(), "index", index.Name,
 			"reason", "the target indexes only the beginning of a long text")
 	}
 

@@ -7,12 +7,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql"
 )
 
-var _ interface {
-	db.Locator
-	db.Recognizer
-	db.RunFinder
-} = (*session)(nil)
-
 func (s *session) locator() mysql.Locator {
 	return mysql.Locator{DB: s.schema, IsMariaDB: s.server.isMariaDB}
 }

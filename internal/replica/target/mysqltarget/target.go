@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql"
+	"github.com/mqbridge/mqb/internal/db/mysql/schema"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/replica/target/sqltarget"
@@ -112,6 +113,7 @@ type session struct {
 	target *target
 	term   uint64
 	server mysqlServer
+	ddl    *ddlBuilder
 
 	// rows has the transaction. schema has none: it changes tables, and reads those that the transaction hasn't
 	// touched. A read in the transaction would keep a table from being altered.
@@ -122,7 +124,21 @@ type session struct {
 	lastTouched db.Name
 }
 
-var _ db.Executor = (*session)(nil)
+// The sync finds most of these by type assertion.
+var _ interface {
+	db.Session
+	db.ComputedLister
+	db.Executor
+	db.Locator
+	db.Matcher
+	db.Purger
+	db.Rebuilder
+	db.Recognizer
+	db.RunFinder
+	db.Trier
+	schema.Target
+	sqltarget.EnumWriter
+} = (*session)(nil)
 
 func (s *session) open(ctx context.Context) (err error) {
 	for _, conn := range []**sql.Conn{&s.schema, &s.rows} {
@@ -139,8 +155,10 @@ func (s *session) open(ctx context.Context) (err error) {
 		return err
 	}
 
+	s.ddl = &ddlBuilder{Syntax: s.Syntax, target: s.target, server: s.server, catalog: s.catalog(), shared: s.Session}
+
 	const packetHeader = 64
-	s.MaxStatement = s.server.maxPacket - packetHeader
+	s.LimitStatements(s.server.maxPacket - packetHeader)
 	settings := "SET autocommit = 0, completion_type = 0"
 	if !s.server.isMariaDB { // beyond this limit, a list of long keys would read the whole table
 		settings += ", range_optimizer_max_mem_size = 0"
@@ -241,7 +259,7 @@ func (s *session) CreateStateTable(ctx context.Context) error {
 
 // LockTerm takes a shared lock, so that the sessions of a term commit side by side, and a claim waits for them.
 func (s *session) LockTerm(ctx context.Context) (term uint64, err error) {
-	err = sqlrows.Query(ctx, s.rows, s.SelectTerm()+" LOCK IN SHARE MODE").Each([]any{&term}, func() {})
+	err = sqlrows.Query(ctx, s.rows, s.Store.SelectTerm()+" LOCK IN SHARE MODE").Each([]any{&term}, func() {})
 	return term, err
 }
 

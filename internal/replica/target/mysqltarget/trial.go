@@ -10,8 +10,6 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
-var _ db.Trier = (*session)(nil)
-
 // Try implements db.Trier. No rollback undoes a definition, so it tries the columns and the key in a temporary table.
 func (s *session) Try(ctx context.Context, table db.Staged) error {
 	existing, err := s.ReadTable(ctx, table.Name)
@@ -21,7 +19,7 @@ func (s *session) Try(ctx context.Context, table db.Staged) error {
 
 	table.Staging.Schema = "" // its database may not exist yet
 	for _, isNarrow := range []bool{false, true} {
-		create := strings.Replace(s.createTable(table, existing, nil, isNarrow), "CREATE", "CREATE TEMPORARY", 1)
+		create := strings.Replace(s.ddl.createTable(table, existing, nil, isNarrow), "CREATE", "CREATE TEMPORARY", 1)
 		if err = s.define(ctx, table.Staging, create, "DROP TEMPORARY TABLE "+s.QuotePlaced(table.Staging)); mysql.Code(err) != codeRowTooLarge {
 			break
 		}
@@ -29,7 +27,7 @@ func (s *session) Try(ctx context.Context, table db.Staged) error {
 
 	switch {
 	case isDenied(err):
-		grant, err := s.grantSQL(ctx, temporaryProbe.right, s.target.config.Database())
+		grant, err := grantSQL(ctx, s.schema, temporaryProbe.right, s.target.config.Database())
 		if err != nil {
 			return s.Wrap(err, "read the name of the user", db.Name{})
 		}

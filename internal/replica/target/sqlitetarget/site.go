@@ -6,8 +6,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 )
 
-var _ db.Locator = (*session)(nil)
-
 func (*session) Locate(context.Context) (db.Site, error) {
 	return db.Site{IsFlat: true, IgnoresCase: true}, nil
 }

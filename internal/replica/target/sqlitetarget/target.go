@@ -78,7 +78,7 @@ func (t *target) Connect(_ context.Context, term uint64) (db.Session, error) {
 func (t *target) newSession(term uint64) *session {
 	s := &session{target: t, term: term, closed: make(chan struct{})}
 	s.Session = sqltarget.NewSession(s, sqltarget.SQLite, t.options)
-	s.MaxStatement = lib.SQLITE_MAX_SQL_LENGTH
+	s.LimitStatements(lib.SQLITE_MAX_SQL_LENGTH)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,6 +126,17 @@ type session struct {
 	conn    *sql.Conn
 	hasTurn bool
 }
+
+// The sync finds most of these by type assertion.
+var _ interface {
+	db.Session
+	db.ComputedLister
+	db.Locator
+	db.Matcher
+	db.Purger
+	db.Rebuilder
+	db.Trier
+} = (*session)(nil)
 
 func (s *session) isClosed() bool {
 	select {
@@ -320,7 +331,7 @@ func (s *session) LockTerm(ctx context.Context) (term uint64, err error) {
 		return 0, err
 	}
 
-	err = s.readRows(ctx, s.SelectTerm()).Each([]any{&term}, func() {})
+	err = s.readRows(ctx, s.Store.SelectTerm()).Each([]any{&term}, func() {})
 	return term, err
 }
 

@@ -9,8 +9,6 @@ import (
 	"github.com/mqbridge/mqb/internal/replica/target/sqltarget"
 )
 
-var _ db.Trier = (*session)(nil)
-
 // Try implements db.Trier. It works on a copy of the definitions in memory, since a transaction would lock the whole
 // file, or create it.
 func (s *session) Try(ctx context.Context, table db.Staged) error {

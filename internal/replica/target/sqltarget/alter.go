@@ -89,7 +89,7 @@ func (s *Session) FillOf(from *db.Table, i int, to message.Column) (string, erro
 		return "", nil
 	}
 
-	fill, err := s.appendValue(nil, from, i, source.Fill, &Column{Column: db.Column{Column: to}})
+	fill, err := s.writer.appendValue(nil, from, i, source.Fill, &Column{Column: db.Column{Column: to}})
 	return string(fill), err
 }
 

@@ -37,42 +37,42 @@ func (s *Session) applySet(ctx context.Context, set *db.Set) error {
 		}
 	}
 
-	if err := s.deleteRows(ctx, p, set); err != nil {
+	if err := s.writer.deleteRows(ctx, p, set); err != nil {
 		return err
 	}
 
 	for _, move := range set.Moves {
-		if err := s.moveRow(ctx, p, move); err != nil {
+		if err := s.writer.moveRow(ctx, p, move); err != nil {
 			return err
 		}
 	}
 
-	if err := s.patchRows(ctx, p, set); err != nil {
+	if err := s.writer.patchRows(ctx, p, set); err != nil {
 		return err
 	}
 
-	return s.upsertRows(ctx, p, set.Updates, set.Inserts)
+	return s.writer.upsertRows(ctx, p, set.Updates, set.Inserts)
 }
 
-func (s *Session) deleteRows(ctx context.Context, p *Plan, set *db.Set) error {
+func (w *rowWriter) deleteRows(ctx context.Context, p *Plan, set *db.Set) error {
 	switch {
 	case len(set.Deletes) == 0:
 		return nil
 	case len(p.From.Key) > 0:
-		return s.forKeys(ctx, p, set.Deletes, "DELETE FROM "+p.Table.Quoted+" WHERE ", nil)
+		return w.forKeys(ctx, p, set.Deletes, "DELETE FROM "+p.Table.Quoted+" WHERE ", nil)
 	}
 
-	deleted, err := s.db.DeleteEqual(ctx, p, set.Deletes)
+	deleted, err := w.db.DeleteEqual(ctx, p, set.Deletes)
 	set.Missing += len(set.Deletes) - int(deleted)
 	return err
 }
 
-func (s *Session) moveRow(ctx context.Context, p *Plan, move db.Move) (err error) {
-	if s.item, err = s.appendUpdate(s.item[:0], p, move.Old, move.New, true); err != nil {
+func (w *rowWriter) moveRow(ctx context.Context, p *Plan, move db.Move) (err error) {
+	if w.item, err = w.appendUpdate(w.item[:0], p, move.Old, move.New, true); err != nil {
 		return err
 	}
 
-	update := batch{session: s}
+	update := batch{writer: w}
 	if err := update.addWrite(ctx, p, move.New); err != nil {
 		return err
 	}
@@ -81,19 +81,19 @@ func (s *Session) moveRow(ctx context.Context, p *Plan, move db.Move) (err error
 		return err
 	}
 
-	return s.upsertRows(ctx, p, []db.Row{move.New})
+	return w.upsertRows(ctx, p, []db.Row{move.New})
 }
 
 // patchRows sends many UPDATEs at once. A join with a list of rows would give the values types other than those
 // of their columns.
-func (s *Session) patchRows(ctx context.Context, p *Plan, set *db.Set) (err error) {
-	updates := batch{session: s, separator: ";"}
-	if !s.isMySQL() { // SQLite has no round trips, and counts only the rows of the last statement
+func (w *rowWriter) patchRows(ctx context.Context, p *Plan, set *db.Set) (err error) {
+	updates := batch{writer: w, separator: ";"}
+	if !w.isMySQL() { // SQLite has no round trips, and counts only the rows of the last statement
 		updates.maxItems = 1
 	}
 
 	for _, row := range set.Patches {
-		if s.item, err = s.appendUpdate(s.item[:0], p, row, row, false); err != nil {
+		if w.item, err = w.appendUpdate(w.item[:0], p, row, row, false); err != nil {
 			return err
 		}
 
@@ -108,17 +108,17 @@ func (s *Session) patchRows(ctx context.Context, p *Plan, set *db.Set) (err erro
 }
 
 // appendUpdate appends a statement that gives the row with the key of old the values of row.
-func (s *Session) appendUpdate(dst []byte, p *Plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
-	if dst, err = s.appendAssignments(dst, p, row, setsKey); err != nil {
+func (w *rowWriter) appendUpdate(dst []byte, p *Plan, old, row db.Row, setsKey bool) (_ []byte, err error) {
+	if dst, err = w.appendAssignments(dst, p, row, setsKey); err != nil {
 		return dst, err
 	}
 
-	return s.appendKeyCondition(append(dst, " WHERE "...), p, old)
+	return w.appendKeyCondition(append(dst, " WHERE "...), p, old)
 }
 
 // appendAssignments appends an UPDATE without its condition.
-func (s *Session) appendAssignments(dst []byte, p *Plan, row db.Row, setsKey bool) (_ []byte, err error) {
-	dst = append(append(append(dst, s.update...), p.Table.Quoted...), " SET "...)
+func (w *rowWriter) appendAssignments(dst []byte, p *Plan, row db.Row, setsKey bool) (_ []byte, err error) {
+	dst = append(append(append(dst, w.update...), p.Table.Quoted...), " SET "...)
 	start := len(dst)
 	for _, i := range p.Written {
 		if db.IsUnchanged(row[i]) || !setsKey && p.IsKey(i) {
@@ -129,7 +129,7 @@ func (s *Session) appendAssignments(dst []byte, p *Plan, row db.Row, setsKey boo
 			dst = append(dst, ',')
 		}
 
-		if dst, err = s.appendValue(append(append(dst, p.To[i].Quoted...), '='), p.From, i, row[i], p.To[i]); err != nil {
+		if dst, err = w.appendValue(append(append(dst, p.To[i].Quoted...), '='), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 	}
@@ -142,11 +142,11 @@ func (s *Session) appendAssignments(dst []byte, p *Plan, row db.Row, setsKey boo
 	return dst, nil
 }
 
-func (s *Session) upsertRows(ctx context.Context, p *Plan, lists ...[]db.Row) error {
-	inserts := s.newInserts(p, p.Table.Quoted, p.upsert)
+func (w *rowWriter) upsertRows(ctx context.Context, p *Plan, lists ...[]db.Row) error {
+	inserts := w.newInserts(p, p.Table.Quoted, p.upsert)
 	for _, rows := range lists {
 		for _, row := range rows {
-			if err := s.insertRow(ctx, &inserts, p, row); err != nil {
+			if err := w.insertRow(ctx, &inserts, p, row); err != nil {
 				return err
 			}
 		}
@@ -155,12 +155,12 @@ func (s *Session) upsertRows(ctx context.Context, p *Plan, lists ...[]db.Row) er
 	return inserts.flush(ctx)
 }
 
-func (s *Session) newInserts(p *Plan, table, tail string) batch {
-	return batch{session: s, head: s.insert + table + " (" + p.ColumnList + ") VALUES ", separator: ",", tail: tail}
+func (w *rowWriter) newInserts(p *Plan, table, tail string) batch {
+	return batch{writer: w, head: w.insert + table + " (" + p.ColumnList + ") VALUES ", separator: ",", tail: tail}
 }
 
-func (s *Session) insertRow(ctx context.Context, inserts *batch, p *Plan, row db.Row) (err error) {
-	if s.item, err = s.appendRow(s.item[:0], p, row); err != nil {
+func (w *rowWriter) insertRow(ctx context.Context, inserts *batch, p *Plan, row db.Row) (err error) {
+	if w.item, err = w.appendRow(w.item[:0], p, row); err != nil {
 		return err
 	}
 

@@ -18,9 +18,21 @@ const (
 
 var errTooLarge = errors.New("the statement is too large")
 
-// batch joins items, such as rows, into statements of a limited size. A session has one batch at a time.
+// rowWriter turns rows into statements with literals, and runs them in the transaction of a session.
+type rowWriter struct {
+	Syntax
+	db        Database
+	converter *db.Converter
+	// maxStatement is the size of the largest statement that the database takes.
+	maxStatement int
+
+	// statement and item are reused for each statement, and for each of its rows.
+	statement, item []byte
+}
+
+// batch joins items, such as rows, into statements of a limited size. A writer has one batch at a time.
 type batch struct {
-	session               *Session
+	writer                *rowWriter
 	head, separator, tail string
 	// maxItems limits the items of a statement. 0 means no limit.
 	maxItems int
@@ -36,25 +48,25 @@ type batch struct {
 
 // add adds an item. It returns errTooLarge if no statement can hold it.
 func (b *batch) add(ctx context.Context, item []byte) error {
-	s := b.session
-	if len(b.head)+len(item)+len(b.tail) > s.MaxStatement {
+	w := b.writer
+	if len(b.head)+len(item)+len(b.tail) > w.maxStatement {
 		return errTooLarge
 	}
 
-	size := len(s.statement) + len(b.separator) + len(item) + len(b.tail)
-	if b.items == b.maxItems || size > min(usualStatementBytes, s.MaxStatement) {
+	size := len(w.statement) + len(b.separator) + len(item) + len(b.tail)
+	if b.items == b.maxItems || size > min(usualStatementBytes, w.maxStatement) {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
 	}
 
 	if b.items++; b.items == 1 {
-		s.statement = append(s.statement[:0], b.head...)
+		w.statement = append(w.statement[:0], b.head...)
 	} else {
-		s.statement = append(s.statement, b.separator...)
+		w.statement = append(w.statement, b.separator...)
 	}
 
-	s.statement = append(s.statement, item...)
+	w.statement = append(w.statement, item...)
 	return nil
 }
 
@@ -63,10 +75,10 @@ func (b *batch) flush(ctx context.Context) error {
 		return nil
 	}
 
-	s := b.session
-	statement := string(append(s.statement, b.tail...))
-	if b.items = 0; cap(s.statement) > 4*usualStatementBytes { // after a huge row
-		s.statement, s.item = nil, nil
+	w := b.writer
+	statement := string(append(w.statement, b.tail...))
+	if b.items = 0; cap(w.statement) > 4*usualStatementBytes { // after a huge row
+		w.statement, w.item = nil, nil
 	}
 
 	if b.run != nil {
@@ -78,10 +90,10 @@ func (b *batch) flush(ctx context.Context) error {
 	return err
 }
 
-// addRow adds the item that the session has made of a row. If it is too large, the error names the longest value.
+// addRow adds the item that the writer has made of a row. If it is too large, the error names the longest value.
 func (b *batch) addRow(ctx context.Context, from *db.Table, row db.Row) error {
-	s := b.session
-	if err := b.add(ctx, s.item); !errors.Is(err, errTooLarge) {
+	w := b.writer
+	if err := b.add(ctx, w.item); !errors.Is(err, errTooLarge) {
 		return err
 	}
 
@@ -93,29 +105,29 @@ func (b *batch) addRow(ctx context.Context, from *db.Table, row db.Row) error {
 	}
 
 	hint := "leave the column out of the sync"
-	if s.isMySQL() {
+	if w.isMySQL() {
 		hint = "raise max_allowed_packet, or " + hint
 	}
 
 	return fault.Permanent(db.RefuseValue(from, longest,
-		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(s.item), s.MaxStatement), hint), hint)
+		fmt.Sprintf("has the value %.40q…, whose row takes %d bytes, but the target accepts only %d", row[longest], len(w.item), w.maxStatement), hint), hint)
 }
 
 // forKeys runs statements that begin with head and continue with a condition for the keys of some rows. It
 // skips keys that don't fit their columns, since no row has them.
-func (s *Session) forKeys(ctx context.Context, p *Plan, rows []db.Row, head string, run func(statement string) error) (err error) {
+func (w *rowWriter) forKeys(ctx context.Context, p *Plan, rows []db.Row, head string, run func(statement string) error) (err error) {
 	key := p.From.Key
 	isList := len(key) == 1 && len(p.LenientKey) == 0
-	keys := batch{session: s, head: head, separator: " OR ", maxItems: maxKeysInConditions, run: run}
+	keys := batch{writer: w, head: head, separator: " OR ", maxItems: maxKeysInConditions, run: run}
 	if isList {
-		keys = batch{session: s, head: head + p.To[key[0]].Compared + " IN (", separator: ",", tail: ")", maxItems: maxKeysInList, run: run}
+		keys = batch{writer: w, head: head + p.To[key[0]].Compared + " IN (", separator: ",", tail: ")", maxItems: maxKeysInList, run: run}
 	}
 
 	for _, row := range rows {
 		if isList {
-			s.item, err = s.appendValue(s.item[:0], p.From, key[0], row[key[0]], p.To[key[0]])
-		} else if s.item, err = s.appendKeyCondition(s.item[:0], p, row); err == nil {
-			s.item, err = s.appendExactKey(s.item, p, row)
+			w.item, err = w.appendValue(w.item[:0], p.From, key[0], row[key[0]], p.To[key[0]])
+		} else if w.item, err = w.appendKeyCondition(w.item[:0], p, row); err == nil {
+			w.item, err = w.appendExactKey(w.item, p, row)
 		}
 
 		if err != nil {

@@ -74,7 +74,7 @@ func (s *Session) CheckExisting(ctx context.Context, found *Problems, placed db.
 	}
 
 	// After the first run, another key may be a change that the engine is going to follow.
-	term, _, err := s.ReadState(ctx, []string{""})
+	term, _, err := s.Store.ReadState(ctx, []string{""})
 	if from := placed.From; err == nil && term == 0 {
 		name, collation := s.QuoteName(ShortName(FlatName(placed.Name)+"_key")), ""
 		if !s.isMySQL() {

@@ -21,10 +21,10 @@ func (s *Session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (cou
 	defer delete(s.Plans, staged.Staging)
 
 	// Errors of the source keep their own class.
-	inserts := s.newInserts(p, p.Table.Quoted, p.upsert)
+	inserts := s.writer.newInserts(p, p.Table.Quoted, p.upsert)
 	err = rows.Each(ctx, func(row db.Row) error {
 		count++
-		return s.wrapLoad(s.insertRow(ctx, &inserts, p, row), staged.Name)
+		return s.wrapLoad(s.writer.insertRow(ctx, &inserts, p, row), staged.Name)
 	})
 	if err != nil {
 		return 0, err

@@ -13,7 +13,5 @@ type Internals interface {
 }
 
 func (s *Session) WriteState(ctx context.Context, update db.Update) error {
-	return s.writeState(ctx, update)
+	return s.Store.writeState(ctx, update)
 }
-
-func (s *Session) LimitStatements(bytes int) { s.MaxStatement = bytes }

@@ -45,9 +45,9 @@ func (b *batch) addWrite(ctx context.Context, p *Plan, row db.Row) error {
 func (b *batch) write(ctx context.Context, statement string) (int64, error) {
 	columns := b.invalidEnums
 	b.invalidEnums = columns[:0]
-	if writer, ok := b.session.db.(EnumWriter); ok && len(columns) > 0 {
+	if writer, ok := b.writer.db.(EnumWriter); ok && len(columns) > 0 {
 		return writer.WriteInvalidEnums(ctx, statement, columns)
 	}
 
-	return b.session.db.Write(ctx, statement)
+	return b.writer.db.Write(ctx, statement)
 }

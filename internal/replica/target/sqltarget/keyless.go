@@ -33,9 +33,9 @@ func (s *Session) FillWanted(ctx context.Context, p *Plan, rows []db.Row) error 
 		return err
 	}
 
-	inserts := s.newInserts(p, WantedTable, "")
+	inserts := s.writer.newInserts(p, WantedTable, "")
 	for _, row := range rows {
-		if err := s.insertRow(ctx, &inserts, p, row); err != nil {
+		if err := s.writer.insertRow(ctx, &inserts, p, row); err != nil {
 			return err
 		}
 	}
@@ -59,7 +59,7 @@ func (s *Session) RoughFilter(p *Plan, rows []db.Row, qualifier string) string {
 	}
 
 	for _, i := range candidates {
-		if list, ok := s.listValues(p, rows, i); ok {
+		if list, ok := s.writer.listValues(p, rows, i); ok {
 			return qualifier + p.To[i].Quoted + " IN (" + list + ")"
 		}
 	}
@@ -68,11 +68,11 @@ func (s *Session) RoughFilter(p *Plan, rows []db.Row, qualifier string) string {
 }
 
 // listValues returns the values of a column as a list, unless one is NULL or they are too long.
-func (s *Session) listValues(p *Plan, rows []db.Row, i int) (_ string, ok bool) {
+func (w *rowWriter) listValues(p *Plan, rows []db.Row, i int) (_ string, ok bool) {
 	var list []byte
 	for _, row := range rows {
 		var err error
-		if list, err = s.appendValue(append(list, ','), p.From, i, row[i], p.To[i]); err != nil || row[i] == nil || len(list) > min(maxFilterBytes, s.MaxStatement/2) {
+		if list, err = w.appendValue(append(list, ','), p.From, i, row[i], p.To[i]); err != nil || row[i] == nil || len(list) > min(maxFilterBytes, w.maxStatement/2) {
 			return "", false
 		}
 	}

@@ -31,7 +31,7 @@ func (s *Session) ScanMatching(ctx context.Context, described *db.Table, match d
 	}
 
 	head := "SELECT " + JoinEach(described.Columns, ", ", s.selectColumn) + " FROM " + p.Table.Quoted + " WHERE "
-	return s.forKeys(ctx, p, match.Rows, head, func(query string) error { return s.scanRows(ctx, described, query, each) })
+	return s.writer.forKeys(ctx, p, match.Rows, head, func(query string) error { return s.scanRows(ctx, described, query, each) })
 }
 
 // ChangeMatching implements db.Matcher.
@@ -43,14 +43,14 @@ func (s *Session) ChangeMatching(ctx context.Context, match db.Match, patch db.R
 
 	head := []byte("DELETE FROM " + p.Table.Quoted)
 	if patch != nil {
-		if head, err = s.appendAssignments(nil, p, patch, true); err != nil {
+		if head, err = s.writer.appendAssignments(nil, p, patch, true); err != nil {
 			return 0, s.Wrap(err, "write to table", match.Name)
 		}
 
 		head = p.appendKeptTimes(head, patch)
 	}
 
-	err = s.forKeys(ctx, p, match.Rows, string(head)+" WHERE ", func(statement string) error {
+	err = s.writer.forKeys(ctx, p, match.Rows, string(head)+" WHERE ", func(statement string) error {
 		count, err := s.db.Write(ctx, statement)
 		total += count
 		return err

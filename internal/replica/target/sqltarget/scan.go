@@ -52,7 +52,7 @@ func (s *Session) Scan(ctx context.Context, described, from *db.Table, keys []db
 		return s.Wrap(err, "read table", described.Name)
 	}
 
-	return s.forKeys(ctx, p, keys, query+" WHERE ", scan)
+	return s.writer.forKeys(ctx, p, keys, query+" WHERE ", scan)
 }
 
 // planLookups returns a plan that has only the columns of the key.

@@ -1,7 +1,7 @@
 // Package sqltarget has the session that the sync's targets for MySQL and SQLite share.
 //
 // Both kinds of database get rows as statements with many literals, so one type handles their rows and state.
-// The packages mysql/target and sqlite/target add connections, types and schema changes. The tests of both are here.
+// The packages mysqltarget and sqlitetarget add connections, types and schema changes. The tests of both are here.
 package sqltarget
 
 import (
@@ -56,16 +56,11 @@ type Database interface {
 type Session struct {
 	Syntax
 	db        Database
-	Sync      string
 	Log       *slog.Logger
 	Converter *db.Converter
-	// MaxStatement is the size of the largest statement that the database takes.
-	MaxStatement int
-
-	Plans         map[db.Name]*Plan
-	hasStateTable bool
-	// statement and item are reused for each statement, and for each of its rows.
-	statement, item []byte
+	Store     *StateStore
+	writer    *rowWriter
+	Plans     map[db.Name]*Plan
 }
 
 // NewSession returns the shared part of a session of a database.
@@ -75,11 +70,15 @@ func NewSession(server Database, dialect Syntax, options db.Options) *Session {
 		log = slog.New(slog.DiscardHandler)
 	}
 
-	return &Session{
-		Syntax: dialect, db: server, Sync: options.Sync, Log: log,
-		Converter: options.NewConverter(dialect.System), Plans: map[db.Name]*Plan{},
-	}
+	converter := options.NewConverter(dialect.System)
+	writer := &rowWriter{Syntax: dialect, db: server, converter: converter}
+	store := &StateStore{Syntax: dialect, db: server, writer: writer, sync: options.Sync}
+
+	return &Session{Syntax: dialect, db: server, Log: log, Converter: converter, Store: store, writer: writer, Plans: map[db.Name]*Plan{}}
 }
+
+// LimitStatements sets the size of the largest statement that the database takes.
+func (s *Session) LimitStatements(bytes int) { s.writer.maxStatement = bytes }
 
 // Wrap says what has failed, and makes sure that the error has a class. It returns nil for nil.
 func (s *Session) Wrap(err error, action string, table db.Name) error {
@@ -158,6 +157,6 @@ func (s *Session) tryWrites(ctx context.Context, writes func() error) error {
 // Rollback implements db.Session.
 func (s *Session) Rollback(ctx context.Context) error {
 	clear(s.Plans)
-	s.hasStateTable = false
+	s.Store.hasStateTable = false
 	return s.Wrap(s.db.End(ctx, "ROLLBACK"), "roll back", db.Name{})
 }

@@ -16,8 +16,18 @@ import (
 // The state table has a row for each item of each sync. The row with the empty name is the fence. It has the term.
 var stateTable = db.Name{Table: db.StateTable}
 
+// StateStore reads and writes the state of one sync, in the transaction of a session.
+type StateStore struct {
+	Syntax
+	db     Database
+	writer *rowWriter
+	sync   string
+
+	hasStateTable bool
+}
+
 // findStateTable reports whether the state table exists.
-func (s *Session) findStateTable(ctx context.Context) (bool, error) {
+func (s *StateStore) findStateTable(ctx context.Context) (bool, error) {
 	if s.hasStateTable {
 		return true, nil
 	}
@@ -27,21 +37,21 @@ func (s *Session) findStateTable(ctx context.Context) (bool, error) {
 	return s.hasStateTable, err
 }
 
-func (s *Session) ownRows() string { return " WHERE sync = " + s.QuoteText(s.Sync) }
+func (s *StateStore) ownRows() string { return " WHERE sync = " + s.QuoteText(s.sync) }
 
 // SelectTerm returns the query for the term.
-func (s *Session) SelectTerm() string {
+func (s *StateStore) SelectTerm() string {
 	return "SELECT term FROM " + db.StateTable + s.ownRows() + " AND name = ''"
 }
 
 // State implements db.Session.
 func (s *Session) State(ctx context.Context, names ...string) (term uint64, items map[string][]byte, err error) {
-	term, items, err = s.ReadState(ctx, names)
+	term, items, err = s.Store.ReadState(ctx, names)
 	return term, items, s.Wrap(err, "read table", stateTable)
 }
 
-// ReadState is State with the errors of the driver.
-func (s *Session) ReadState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
+// ReadState is Session.State with the errors of the driver.
+func (s *StateStore) ReadState(ctx context.Context, names []string) (term uint64, items map[string][]byte, err error) {
 	items = map[string][]byte{}
 	if exists, err := s.findStateTable(ctx); !exists {
 		return 0, items, err
@@ -77,7 +87,7 @@ func (s *Session) ReadState(ctx context.Context, names []string) (term uint64, i
 
 // Commit implements db.Session.
 func (s *Session) Commit(ctx context.Context, update db.Update) error {
-	err := s.writeState(ctx, update)
+	err := s.Store.writeState(ctx, update)
 	if err == nil {
 		err = s.db.End(ctx, "COMMIT")
 	}
@@ -89,7 +99,7 @@ func (s *Session) Commit(ctx context.Context, update db.Update) error {
 	return s.Wrap(err, "commit", db.Name{})
 }
 
-func (s *Session) writeState(ctx context.Context, update db.Update) error {
+func (s *StateStore) writeState(ctx context.Context, update db.Update) error {
 	if update.Term == 0 && !update.IsClaim && len(update.Items) == 0 {
 		return nil
 	}
@@ -111,11 +121,11 @@ func (s *Session) writeState(ctx context.Context, update db.Update) error {
 	return s.writeItems(ctx, update.Items)
 }
 
-func (s *Session) passFence(ctx context.Context, update db.Update) (err error) {
+func (s *StateStore) passFence(ctx context.Context, update db.Update) (err error) {
 	isHeld := true
 	switch {
 	case update.IsClaim && update.Term == 0:
-		err = s.Exec(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.Sync)+", '', 1, '')")
+		_, err = s.db.Write(ctx, s.insert+db.StateTable+" (sync, name, term, value) VALUES ("+s.QuoteText(s.sync)+", '', 1, '')")
 		if s.db.IsConflict(err) {
 			isHeld, err = false, nil
 		}
@@ -141,9 +151,9 @@ func FencedError(term uint64) error {
 	return fmt.Errorf("%w: another run of the sync has followed term %d", checkpoint.ErrFenced, term)
 }
 
-func (s *Session) writeItems(ctx context.Context, items map[string][]byte) error {
+func (s *StateStore) writeItems(ctx context.Context, items map[string][]byte) error {
 	names := slices.Sorted(maps.Keys(items))
-	removals := batch{session: s, head: "DELETE FROM " + db.StateTable + s.ownRows() + " AND name IN (", separator: ",", tail: ")", maxItems: maxKeysInList}
+	removals := batch{writer: s.writer, head: "DELETE FROM " + db.StateTable + s.ownRows() + " AND name IN (", separator: ",", tail: ")", maxItems: maxKeysInList}
 	for _, name := range names {
 		if items[name] != nil {
 			continue
@@ -158,15 +168,15 @@ func (s *Session) writeItems(ctx context.Context, items map[string][]byte) error
 		return err
 	}
 
-	upserts := batch{session: s, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: s.OnConflict([]string{"sync", "name"}, []string{"value"})}
+	upserts := batch{writer: s.writer, head: s.insert + db.StateTable + " (sync, name, term, value) VALUES ", separator: ",", tail: s.OnConflict([]string{"sync", "name"}, []string{"value"})}
 	for _, name := range names {
 		if items[name] == nil {
 			continue
 		}
 
-		s.item = append(s.AppendText(fmt.Appendf(s.item[:0], "(%s,%s,0,", s.QuoteText(s.Sync), s.QuoteText(name)), items[name]), ')')
-		if err := upserts.add(ctx, s.item); errors.Is(err, errTooLarge) {
-			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.item)), "raise max_allowed_packet")
+		s.writer.item = append(s.AppendText(fmt.Appendf(s.writer.item[:0], "(%s,%s,0,", s.QuoteText(s.sync), s.QuoteText(name)), items[name]), ')')
+		if err := upserts.add(ctx, s.writer.item); errors.Is(err, errTooLarge) {
+			return fault.Permanent(fmt.Errorf("the item %s has %d bytes, which is more than the target accepts", name, len(s.writer.item)), "raise max_allowed_packet")
 		} else if err != nil {
 			return err
 		}

@@ -211,8 +211,8 @@ func (s *Session) planWrites(ctx context.Context, from *db.Table, name db.Name) 
 func (p *Plan) IsKey(column int) bool { return slices.Contains(p.From.Key, column) }
 
 // appendValue appends a value of the source as a literal for a column.
-func (s *Session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to *Column) ([]byte, error) {
-	value, err := s.Converter.ValueFor(from, i, raw, &to.Column.Column)
+func (w *rowWriter) appendValue(dst []byte, from *db.Table, i int, raw []byte, to *Column) ([]byte, error) {
+	value, err := w.converter.ValueFor(from, i, raw, &to.Column.Column)
 	switch {
 	case err != nil:
 		return dst, err
@@ -222,7 +222,7 @@ func (s *Session) appendValue(dst []byte, from *db.Table, i int, raw []byte, to 
 		return dst, db.WrapUnfit(from, i, colconv.Unfit(value, &to.Column.Column))
 	}
 
-	return s.AppendLiteral(dst, value, &to.Column.Column), nil
+	return w.AppendLiteral(dst, value, &to.Column.Column), nil
 }
 
 func refuseNull(from *db.Table, column int) error {
@@ -230,10 +230,10 @@ func refuseNull(from *db.Table, column int) error {
 }
 
 // appendRow appends the written values of a row, in parentheses.
-func (s *Session) appendRow(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
+func (w *rowWriter) appendRow(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
 	separator := byte('(')
 	for _, i := range p.Written {
-		if dst, err = s.appendValue(append(dst, separator), p.From, i, row[i], p.To[i]); err != nil {
+		if dst, err = w.appendValue(append(dst, separator), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 
@@ -244,13 +244,13 @@ func (s *Session) appendRow(dst []byte, p *Plan, row db.Row) (_ []byte, err erro
 }
 
 // appendKeyCondition appends the condition for the key of a row.
-func (s *Session) appendKeyCondition(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
+func (w *rowWriter) appendKeyCondition(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
 	for n, i := range p.From.Key {
 		if n > 0 {
 			dst = append(dst, " AND "...)
 		}
 
-		if dst, err = s.appendValue(append(append(dst, p.To[i].Compared...), '='), p.From, i, row[i], p.To[i]); err != nil {
+		if dst, err = w.appendValue(append(append(dst, p.To[i].Compared...), '='), p.From, i, row[i], p.To[i]); err != nil {
 			return dst, err
 		}
 	}
@@ -275,7 +275,7 @@ func (s *Session) LenientKey(from *db.Table, existing *Table) []int {
 
 // appendExactKey narrows the condition for a key. If the source inserts and deletes 'A' between two commits, only the
 // delete arrives, and it must not hit 'a'.
-func (s *Session) appendExactKey(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
+func (w *rowWriter) appendExactKey(dst []byte, p *Plan, row db.Row) (_ []byte, err error) {
 	for _, i := range p.LenientKey {
 		to, trim := p.To[i], ""
 		if to.Padded {
@@ -283,7 +283,7 @@ func (s *Session) appendExactKey(dst []byte, p *Plan, row db.Row) (_ []byte, err
 		}
 
 		dst = fmt.Appendf(dst, " AND CAST(%s AS BINARY)=CAST(CONVERT(%s(", to.Quoted, trim)
-		if dst, err = s.appendValue(dst, p.From, i, row[i], to); err != nil {
+		if dst, err = w.appendValue(dst, p.From, i, row[i], to); err != nil {
 			return dst, err
 		}
 
