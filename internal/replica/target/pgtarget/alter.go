@@ -95,7 +95,7 @@ func (s *session) addColumn(ctx context.Context, table db.Placement, column int,
 		return err
 	}
 
-	text, err := s.textOf(newField(table.From, column, probe), added.Fill)
+	text, err := s.builder.textOf(newField(table.From, column, probe), added.Fill)
 	if err != nil {
 		return err
 	}

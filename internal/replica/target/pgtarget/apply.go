@@ -15,13 +15,14 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/pgbinary"
+	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
 )
 
 // maxParameters is the protocol's limit for one statement.
 const maxParameters = 1<<16 - 1
 
-// statement writes some rows of a set. Its parameters are in session.arrays.
+// statement writes some rows of a set. Its parameters are in statementBuilder.arrays.
 type statement struct {
 	sql string
 	// scansRange means that it reads a range of keys at once, instead of looking each one up.
@@ -29,6 +30,16 @@ type statement struct {
 	// expected is the number of rows that it should find. Those that it doesn't are added to missing, unless that is nil.
 	expected int
 	missing  *int
+}
+
+// statementBuilder turns rows into the text of statements, and collects their values as parameters. It sends nothing.
+type statementBuilder struct {
+	converter *db.Converter
+	// fit converts a value for its column.
+	fit func(f *field, value []byte) (colconv.Value, error)
+
+	arrays postgres.ColumnArrays
+	text   []byte // of one value
 }
 
 func (s *session) Apply(ctx context.Context, sets []*db.Set) error {
@@ -103,11 +114,11 @@ func (s *session) makeBatch(sets []*db.Set, plans []*plan, isAttempt bool, whole
 	}
 
 	batch := s.newBatch()
-	s.arrays.Reset()
+	s.builder.arrays.Reset()
 	send := func(statements ...statement) {
-		batch.ExecParams(combine(statements), s.arrays.Params(), nil, postgres.BinaryFormat, nil)
+		batch.ExecParams(combine(statements), s.builder.arrays.Params(), nil, postgres.BinaryFormat, nil)
 		steps = append(steps, statements)
-		s.arrays.Reset()
+		s.builder.arrays.Reset()
 	}
 
 	command := func(sql string) {
@@ -139,7 +150,7 @@ func (s *session) makeBatch(sets []*db.Set, plans []*plan, isAttempt bool, whole
 				continue
 			}
 
-			err := s.makeStatements(set, plans[i], wholeRows(set, plans[i]), func(made statement) {
+			err := s.builder.makeStatements(set, plans[i], wholeRows(set, plans[i]), func(made statement) {
 				switch {
 				case isLinked:
 					linked = append(linked, made)
@@ -157,7 +168,7 @@ func (s *session) makeBatch(sets []*db.Set, plans []*plan, isAttempt bool, whole
 			}
 		}
 
-		if s.arrays.Len() > maxParameters {
+		if s.builder.arrays.Len() > maxParameters {
 			return nil, nil, fmt.Errorf("%w: too many tables with foreign keys for one statement: the limit is %d parameters", db.ErrOrder, maxParameters)
 		}
 	}
@@ -217,23 +228,23 @@ func (s *session) upsertSteps(set *db.Set, p *plan) []writeStep {
 	}
 
 	return []writeStep{
-		{len(updates), &s.missedUpdates, s.makeUpdate, p.denseRange(updates)},
-		{overwrites, nil, s.makeOverwrite, ""},
-		{upserts, nil, s.makeUpsert, ""},
+		{len(updates), &s.missedUpdates, s.builder.makeUpdate, p.denseRange(updates)},
+		{overwrites, nil, s.builder.makeOverwrite, ""},
+		{upserts, nil, s.builder.makeUpsert, ""},
 	}
 }
 
 // makeStatements calls a function for each statement of a set, when its parameters have been added.
-func (s *session) makeStatements(set *db.Set, p *plan, wholeRows []writeStep, add func(statement)) error {
+func (b *statementBuilder) makeStatements(set *db.Set, p *plan, wholeRows []writeStep, add func(statement)) error {
 	var missingDeletes *int
 	if len(p.from.Key) == 0 {
 		missingDeletes = &set.Missing
 	}
 
 	for _, step := range append([]writeStep{
-		{len(set.Deletes), missingDeletes, s.makeDelete, ""},
-		{len(set.Moves), &set.Missing, s.makeMove, ""},
-		{len(set.Patches), &set.Missing, s.makePatch, ""},
+		{len(set.Deletes), missingDeletes, b.makeDelete, ""},
+		{len(set.Moves), &set.Missing, b.makeMove, ""},
+		{len(set.Patches), &set.Missing, b.makePatch, ""},
 	}, wholeRows...) {
 		if step.rows == 0 {
 			continue
@@ -251,14 +262,14 @@ func (s *session) makeStatements(set *db.Set, p *plan, wholeRows []writeStep, ad
 }
 
 // addValues adds some columns of rows as parameters, and returns the table u that has them.
-func (s *session) addValues(p *plan, columns []int, rows []db.Row) (string, error) {
+func (b *statementBuilder) addValues(p *plan, columns []int, rows []db.Row) (string, error) {
 	for _, column := range columns {
-		if err := s.addArray(&p.fields[column], rows); err != nil {
+		if err := b.addArray(&p.fields[column], rows); err != nil {
 			return "", err
 		}
 	}
 
-	return s.arrays.Unnest(columns), nil
+	return b.arrays.Unnest(columns), nil
 }
 
 func (p *plan) name(column int) string { return p.fields[column].quoted }
@@ -273,14 +284,14 @@ func (p *plan) rowText(value func(column int) string) string {
 	return "ROW(" + postgres.JoinColumns(postgres.AllColumns(p.from), ", ", value) + `)::text COLLATE "C"`
 }
 
-func (s *session) makeDelete(set *db.Set, p *plan) (string, error) {
+func (b *statementBuilder) makeDelete(set *db.Set, p *plan) (string, error) {
 	if key := p.from.Key; len(key) > 0 {
-		values, err := s.addValues(p, key, set.Deletes)
+		values, err := b.addValues(p, key, set.Deletes)
 		return "DELETE FROM " + p.only + " t USING " + values + " WHERE " + postgres.JoinColumns(key, " AND ", p.hasKey), err
 	}
 
 	// One pass over the table finds as many equal rows as each row was deleted.
-	values, err := s.addValues(p, postgres.AllColumns(p.from), set.Deletes)
+	values, err := b.addValues(p, postgres.AllColumns(p.from), set.Deletes)
 	deleted := p.rowText(func(i int) string { return p.value(i) + "::" + p.fields[i].to.Native })
 	stored := p.rowText(func(i int) string { return "t." + p.name(i) })
 	return "DELETE FROM " + p.only + " WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM (" +
@@ -323,8 +334,8 @@ func (p *plan) denseRange(rows []db.Row) string {
 	return fmt.Sprintf(" AND t.%s BETWEEN %d AND %d", key.quoted, low, high)
 }
 
-func (s *session) makeUpdate(set *db.Set, p *plan) (string, error) {
-	values, err := s.addValues(p, postgres.AllColumns(p.from), set.Updates)
+func (b *statementBuilder) makeUpdate(set *db.Set, p *plan) (string, error) {
+	values, err := b.addValues(p, postgres.AllColumns(p.from), set.Updates)
 	return "UPDATE " + p.only + " t SET " + postgres.JoinColumns(p.updatable(), ", ", func(i int) string { return p.name(i) + " = " + p.value(i) }) +
 		" FROM " + values + " WHERE " + postgres.JoinColumns(p.from.Key, " AND ", p.hasKey), err
 }
@@ -342,24 +353,24 @@ func (s *session) upsertUpdates(ctx context.Context, sets []*db.Set, plans []*pl
 	return s.Apply(ctx, again)
 }
 
-func (s *session) makeUpsert(set *db.Set, p *plan) (string, error) {
-	rows, err := s.addUpserts(set, p)
+func (b *statementBuilder) makeUpsert(set *db.Set, p *plan) (string, error) {
+	rows, err := b.addUpserts(set, p)
 	return p.insertSQL(rows), err
 }
 
-func (s *session) makeOverwrite(set *db.Set, p *plan) (string, error) {
-	rows, err := s.addUpserts(set, p)
+func (b *statementBuilder) makeOverwrite(set *db.Set, p *plan) (string, error) {
+	rows, err := b.addUpserts(set, p)
 	return p.overwriteSQL(rows), err
 }
 
 // addUpserts adds the rows that may be missing as parameters, and returns a query for them.
-func (s *session) addUpserts(set *db.Set, p *plan) (string, error) {
-	return s.addRows(p, append(set.Updates[len(p.plainUpdates(set)):], set.Inserts...))
+func (b *statementBuilder) addUpserts(set *db.Set, p *plan) (string, error) {
+	return b.addRows(p, append(set.Updates[len(p.plainUpdates(set)):], set.Inserts...))
 }
 
-func (s *session) addRows(p *plan, rows []db.Row) (query string, err error) {
+func (b *statementBuilder) addRows(p *plan, rows []db.Row) (query string, err error) {
 	columns := postgres.AllColumns(p.from)
-	values, err := s.addValues(p, columns, rows)
+	values, err := b.addValues(p, columns, rows)
 	return "SELECT " + postgres.JoinColumns(columns, ", ", p.value) + " FROM " + values, err
 }
 
@@ -405,14 +416,14 @@ func (p *plan) updatable() []int {
 	return slices.DeleteFunc(postgres.AllColumns(p.from), func(i int) bool { return p.fields[i].isFixed || slices.Contains(p.from.Key, i) })
 }
 
-func (s *session) makePatch(set *db.Set, p *plan) (string, error) {
+func (b *statementBuilder) makePatch(set *db.Set, p *plan) (string, error) {
 	columns := postgres.AllColumns(p.from)
-	if _, err := s.addValues(p, columns, set.Patches); err != nil {
+	if _, err := b.addValues(p, columns, set.Patches); err != nil {
 		return "", err
 	}
 
 	// One more array has a text for each row, with a 1 for each column that keeps its value.
-	s.arrays.Begin(len(set.Patches))
+	b.arrays.Begin(len(set.Patches))
 	mask := make([]byte, len(columns))
 	for _, row := range set.Patches {
 		for i, value := range row {
@@ -421,27 +432,27 @@ func (s *session) makePatch(set *db.Set, p *plan) (string, error) {
 			}
 		}
 
-		s.arrays.Add(mask)
+		b.arrays.Add(mask)
 	}
 
 	assignments := postgres.JoinColumns(p.updatable(), ", ", func(i int) string {
 		return fmt.Sprintf("%s = CASE WHEN substr(u.%s, %d, 1) = '1' THEN t.%s ELSE %s END", p.name(i), postgres.ValueName(len(columns)), i+1, p.name(i), p.value(i))
 	})
-	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + s.arrays.Unnest(append(columns, len(columns))) +
+	return "UPDATE " + p.only + " t SET " + assignments + " FROM " + b.arrays.Unnest(append(columns, len(columns))) +
 		" WHERE " + postgres.JoinColumns(p.from.Key, " AND ", p.hasKey), nil
 }
 
-func (s *session) makeMove(set *db.Set, p *plan) (string, error) {
+func (b *statementBuilder) makeMove(set *db.Set, p *plan) (string, error) {
 	move := set.Moves[0]
 	changed := slices.DeleteFunc(postgres.AllColumns(p.from), func(i int) bool {
 		return db.IsUnchanged(move.New[i]) || p.fields[i].isFixed && !slices.Contains(p.from.Key, i)
 	})
-	values, err := s.addValues(p, changed, []db.Row{move.New})
+	values, err := b.addValues(p, changed, []db.Row{move.New})
 	if err != nil {
 		return "", err
 	}
 
-	old, err := s.addValues(p, p.from.Key, []db.Row{move.Old})
+	old, err := b.addValues(p, p.from.Key, []db.Row{move.Old})
 	return "UPDATE " + p.only + " t SET " + postgres.JoinColumns(changed, ", ", func(i int) string { return p.name(i) + " = " + p.value(i) }) + " FROM " + values +
 		" WHERE (" + postgres.JoinColumns(p.from.Key, ", ", func(i int) string { return "t." + p.name(i) }) + ") IN (SELECT " + postgres.JoinColumns(p.from.Key, ", ", p.value) + " FROM " + old + ")", err
 }

@@ -34,20 +34,20 @@ type influence struct {
 }
 
 // checkRows finds what changes or hides the rows that the sync writes.
-func (s *session) checkRows(ctx context.Context, tables []db.Placement, found *db.Problems) error {
-	schemaNames, tableNames := s.splitNames(tables)
+func (c *checker) checkRows(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	schemaNames, tableNames := c.splitNames(tables)
 	var influences []influence
-	err := postgres.QueryJSON(ctx, s.conn, &influences, influencesSQL, schemaNames, tableNames)
+	err := postgres.QueryJSON(ctx, c.conn, &influences, influencesSQL, schemaNames, tableNames)
 	for _, each := range influences {
-		s.judge(each, tables[each.Place].From, found)
+		c.judge(each, tables[each.Place].From, found)
 	}
 
 	return err
 }
 
-func (s *session) judge(i influence, from *db.Table, found *db.Problems) {
+func (c *checker) judge(i influence, from *db.Table, found *db.Problems) {
 	alter, quoted, of := "ALTER TABLE "+i.Table, postgres.Quote(i.Name), i.Name+" of "+i.Table+" in the target"
-	firesByDefault, firesOnRequest := i.Mode == "O" && !s.skipsTriggers, i.Mode == "A" || i.Mode == "R" && s.skipsTriggers
+	firesByDefault, firesOnRequest := i.Mode == "O" && !c.skipsTriggers, i.Mode == "A" || i.Mode == "R" && c.skipsTriggers
 
 	switch i.Kind {
 	case "trigger":

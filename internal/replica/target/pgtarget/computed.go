@@ -6,8 +6,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 )
 
-var _ db.ComputedLister = (*session)(nil)
-
 // ListComputed implements db.ComputedLister.
 func (s *session) ListComputed(ctx context.Context, table db.Name) (names []string, err error) {
 	found, err := s.findRelation(ctx, table)

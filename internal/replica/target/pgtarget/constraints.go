@@ -82,14 +82,14 @@ func (s *session) hasMatch(ctx context.Context, p *plan, set *db.Set, equal, dif
 		return false, nil
 	}
 
-	s.arrays.Reset()
-	values, err := s.addValues(p, slices.Compact(slices.Sorted(slices.Values(slices.Concat(equal, different)))), rows)
+	s.builder.arrays.Reset()
+	values, err := s.builder.addValues(p, slices.Compact(slices.Sorted(slices.Values(slices.Concat(equal, different)))), rows)
 	if err != nil {
 		return false, err
 	}
 
 	sql := "SELECT FROM " + p.only + " t, " + values + " WHERE " + postgres.JoinColumns(equal, " AND ", p.hasKey) + " AND NOT (" + postgres.JoinColumns(different, " AND ", p.hasKey) + ")"
-	tag, err := s.conn.PgConn().ExecParams(ctx, sql, s.arrays.Params(), nil, postgres.BinaryFormat, nil).Close()
+	tag, err := s.conn.PgConn().ExecParams(ctx, sql, s.builder.arrays.Params(), nil, postgres.BinaryFormat, nil).Close()
 	return tag.RowsAffected() > 0, err
 }
 

@@ -64,7 +64,7 @@ func (s *session) writeRows(ctx context.Context, to *bufio.Writer, p *plan, rows
 	return rows.Each(ctx, func(row db.Row) error {
 		line = line[:0]
 		for i, value := range row {
-			text, err := s.textOf(&p.fields[i], value)
+			text, err := s.builder.textOf(&p.fields[i], value)
 			if err != nil {
 				return s.WrapError("copy "+p.from.Name.String(), err)
 			}

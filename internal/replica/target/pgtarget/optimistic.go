@@ -82,19 +82,19 @@ func (s *session) optimisticSteps(set *db.Set, p *plan) []writeStep {
 	}
 
 	return []writeStep{
-		{len(set.Updates) + len(set.Inserts), nil, s.makeKeyCheck, ""},
-		{len(set.Updates), &s.missedUpdates, s.makeUpdate, p.denseRange(set.Updates)},
-		{len(set.Inserts), nil, s.makeInsert, ""},
+		{len(set.Updates) + len(set.Inserts), nil, s.builder.makeKeyCheck, ""},
+		{len(set.Updates), &s.missedUpdates, s.builder.makeUpdate, p.denseRange(set.Updates)},
+		{len(set.Inserts), nil, s.builder.makeInsert, ""},
 	}
 }
 
 // makeKeyCheck upserts no rows. That fails if the key has lost its unique index, without which an insert could double a row.
-func (s *session) makeKeyCheck(_ *db.Set, p *plan) (string, error) {
-	rows, err := s.addRows(p, nil)
+func (b *statementBuilder) makeKeyCheck(_ *db.Set, p *plan) (string, error) {
+	rows, err := b.addRows(p, nil)
 	return p.insertSQL(rows), err
 }
 
-func (s *session) makeInsert(set *db.Set, p *plan) (string, error) {
-	rows, err := s.addRows(p, set.Inserts)
+func (b *statementBuilder) makeInsert(set *db.Set, p *plan) (string, error) {
+	rows, err := b.addRows(p, set.Inserts)
 	return p.insertInto() + rows, err
 }

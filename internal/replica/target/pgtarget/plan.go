@@ -73,20 +73,20 @@ func (s *session) HasRows(ctx context.Context, name db.Name) (hasRows bool, err 
 
 func (s *session) Scan(ctx context.Context, table, from *db.Table, keys []db.Row, each func(db.Row) error) error {
 	sql := postgres.SelectRows(table, postgres.FromClause(table))
-	s.arrays.Reset()
+	s.builder.arrays.Reset()
 	if keys != nil {
 		var key []int
 		for _, column := range from.Key {
 			key = append(key, table.Find(from.Columns[column].Name))
-			if err := s.addArray(newField(from, column, table), keys); err != nil {
+			if err := s.builder.addArray(newField(from, column, table), keys); err != nil {
 				return s.WrapError("read "+table.Name.String(), err)
 			}
 		}
 
-		sql += postgres.WhereKeyIn(table, key, &s.arrays)
+		sql += postgres.WhereKeyIn(table, key, &s.builder.arrays)
 	}
 
-	return s.WrapError("read "+table.Name.String(), postgres.EachRow(s.conn.PgConn().ExecParams(ctx, sql, s.arrays.Params(), nil, postgres.BinaryFormat, nil), each))
+	return s.WrapError("read "+table.Name.String(), postgres.EachRow(s.conn.PgConn().ExecParams(ctx, sql, s.builder.arrays.Params(), nil, postgres.BinaryFormat, nil), each))
 }
 
 // plan says how the rows of a version are written to a table of the target.
@@ -159,23 +159,23 @@ func (s *session) planFor(ctx context.Context, name db.Name, from *db.Table) (*p
 }
 
 // addArray adds a parameter with one value of each row. It is text if a value is unusual, such as infinity.
-func (s *session) addArray(f *field, rows []db.Row) error {
+func (b *statementBuilder) addArray(f *field, rows []db.Row) error {
 	if oid, isParsed := postgres.ParsedTypes[f.cast]; isParsed {
-		if ok, err := s.addArrayOf(postgres.ElementType{Name: f.cast, OID: oid}, f, rows); ok || err != nil {
+		if ok, err := b.addArrayOf(postgres.ElementType{Name: f.cast, OID: oid}, f, rows); ok || err != nil {
 			return err
 		}
 
-		s.arrays.RemoveLast()
+		b.arrays.RemoveLast()
 	}
 
-	_, err := s.addArrayOf(postgres.TextElements, f, rows)
+	_, err := b.addArrayOf(postgres.TextElements, f, rows)
 	return err
 }
 
-func (s *session) addArrayOf(element postgres.ElementType, f *field, rows []db.Row) (ok bool, err error) {
-	s.arrays.BeginOf(element, len(rows))
+func (b *statementBuilder) addArrayOf(element postgres.ElementType, f *field, rows []db.Row) (ok bool, err error) {
+	b.arrays.BeginOf(element, len(rows))
 	for _, row := range rows {
-		if text, err := s.textOf(f, row[f.column]); err != nil || !s.arrays.Add(text) {
+		if text, err := b.textOf(f, row[f.column]); err != nil || !b.arrays.Add(text) {
 			return false, err
 		}
 	}
@@ -184,7 +184,7 @@ func (s *session) addArrayOf(element postgres.ElementType, f *field, rows []db.R
 }
 
 // textOf returns what the target's column reads as a value. It is nil for NULL, and valid until the next call.
-func (s *session) textOf(f *field, value []byte) ([]byte, error) {
+func (b *statementBuilder) textOf(f *field, value []byte) ([]byte, error) {
 	switch {
 	case value == nil || db.IsUnchanged(value):
 		return nil, nil
@@ -194,30 +194,30 @@ func (s *session) textOf(f *field, value []byte) ([]byte, error) {
 		return nil, f.refusal
 	}
 
-	fitted, err := s.fit(f, value)
+	fitted, err := b.fit(f, value)
 	if err != nil || fitted.IsNull() {
 		return nil, err
 	}
 
-	if s.text == nil {
-		s.text = make([]byte, 0, 1024) // so that an empty text isn't NULL
+	if b.text == nil {
+		b.text = make([]byte, 0, 1024) // so that an empty text isn't NULL
 	}
 
-	if s.text, err = s.appendText(s.text[:0], fitted, f.to); err != nil {
+	if b.text, err = b.appendText(b.text[:0], fitted, f.to); err != nil {
 		return nil, db.WrapUnfit(f.from, f.column, err)
 	}
 
-	return s.text, nil
+	return b.text, nil
 }
 
 var errNUL = errors.New("has the character NUL, which PostgreSQL can't store")
 
-func (s *session) appendText(dst []byte, value colconv.Value, to *message.Column) ([]byte, error) {
+func (b *statementBuilder) appendText(dst []byte, value colconv.Value, to *message.Column) ([]byte, error) {
 	switch {
 	case to.Type == message.TypeBytes:
 		return hex.AppendEncode(append(dst, `\x`...), value.Text), nil
 	case value.Type == message.TypeArray:
-		return s.appendArray(dst, bytes.Clone(value.Text), value.Element(), to.Element) // converting an element overwrites the text
+		return b.appendArray(dst, bytes.Clone(value.Text), value.Element(), to.Element) // converting an element overwrites the text
 	case bytes.IndexByte(value.Text, 0) >= 0:
 		return dst, errNUL
 	}
@@ -226,7 +226,7 @@ func (s *session) appendText(dst []byte, value colconv.Value, to *message.Column
 }
 
 // appendArray turns a JSON array into the server's text.
-func (s *session) appendArray(dst, array []byte, from, to *message.Column) (_ []byte, err error) {
+func (b *statementBuilder) appendArray(dst, array []byte, from, to *message.Column) (_ []byte, err error) {
 	isNested := to.Type != message.TypeJSON && (from == nil || from.Type != message.TypeJSON)
 	dst = append(dst, '{')
 	start := len(dst)
@@ -236,22 +236,22 @@ func (s *session) appendArray(dst, array []byte, from, to *message.Column) (_ []
 		}
 
 		if elements.Value[0] == '[' && isNested {
-			dst, err = s.appendArray(dst, elements.Value, from, to)
+			dst, err = b.appendArray(dst, elements.Value, from, to)
 		} else {
-			dst, err = s.appendElement(dst, elements.Value, from, to)
+			dst, err = b.appendElement(dst, elements.Value, from, to)
 		}
 	}
 
 	return append(dst, '}'), err
 }
 
-func (s *session) appendElement(dst, element []byte, from, to *message.Column) ([]byte, error) {
-	value, err := s.converter.Convert(element, from, to)
+func (b *statementBuilder) appendElement(dst, element []byte, from, to *message.Column) ([]byte, error) {
+	value, err := b.converter.Convert(element, from, to)
 	if err != nil || value.IsNull() {
 		return append(dst, "NULL"...), err
 	}
 
-	text, err := s.appendText(nil, value, to)
+	text, err := b.appendText(nil, value, to)
 	dst = append(dst, '"')
 	for _, c := range text {
 		if c == '"' || c == '\\' {

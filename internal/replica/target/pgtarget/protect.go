@@ -9,8 +9,6 @@ import (
 	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
-var _ db.Protector = (*session)(nil)
-
 const unprotectedSQL = `SELECT schema, name AS table FROM unnest($1::text[], $2::text[]) u(schema, name)
 	LEFT JOIN pg_namespace n ON nspname = schema LEFT JOIN pg_class c ON relnamespace = n.oid AND relname = name::name WHERE NOT ` + postgres.IsProtectedSQL
 
@@ -31,15 +29,15 @@ const hasReadersSQL = `(EXISTS (SELECT FROM aclexplode(c.relacl) WHERE grantee <
 		AND defaclobjtype = 'r' AND defaclnamespace IN (0, n.oid) AND grantee <> defaclrole AND privilege_type = 'SELECT'))`
 
 // checkProtection only warns, since the readers of a plain copy may be meant to see all rows.
-func (s *session) checkProtection(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+func (c *checker) checkProtection(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	protected := slices.DeleteFunc(slices.Clone(tables), func(table db.Placement) bool { return !table.From.IsProtected })
-	if len(protected) == 0 || s.Choices.IsFull() {
+	if len(protected) == 0 || c.choices.IsFull() {
 		return nil
 	}
 
 	var exposed []db.Name
-	schemaNames, tableNames := s.splitNames(protected)
-	err := postgres.QueryJSON(ctx, s.conn, &exposed, unprotectedSQL+" AND "+hasReadersSQL, schemaNames, tableNames)
+	schemaNames, tableNames := c.splitNames(protected)
+	err := postgres.QueryJSON(ctx, c.conn, &exposed, unprotectedSQL+" AND "+hasReadersSQL, schemaNames, tableNames)
 	for _, name := range exposed {
 		found.Warn(true, name.String()+" has row-level security only in the source, so other roles of the target can read all its rows",
 			"-- Use --schema full, which protects them, or revoke the grants and default privileges of those roles.")

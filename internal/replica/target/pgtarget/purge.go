@@ -9,8 +9,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-var _ db.Purger = (*session)(nil)
-
 func (s *session) Purge(ctx context.Context, table db.Placement, conditions []db.Condition) (int64, error) {
 	p, err := s.planFor(ctx, table.Name, table.From)
 	if err != nil {
@@ -41,7 +39,7 @@ func (s *session) conditionSQL(f *field, condition db.Condition) (sql string, ok
 			return f.quoted + withoutValue
 		}
 
-		text, err := s.textOf(f, value)
+		text, err := s.builder.textOf(f, value)
 		ok = ok && err == nil && text != nil
 		return f.quoted + operator + postgres.QuoteText(string(text)) + "::" + f.cast
 	}

@@ -16,8 +16,6 @@ import (
 	"github.com/mqbridge/mqb/internal/lib/lists"
 )
 
-var _ db.Rebuilder = (*session)(nil)
-
 // reshaping gives a table other types or another key. It stays the same table, so its rights, indexes, triggers and
 // policies stay too. The server refuses a step that one of them can't take.
 type reshaping struct {

@@ -7,8 +7,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-var _ db.RoleReleaser = (*session)(nil)
-
 func (s *session) BequeathState(ctx context.Context) error {
 	_, err := s.conn.Exec(ctx, postgres.BequeathStateSQL(s.stateTable()))
 	return s.WrapError("change the owner of "+db.StateTable, err)

@@ -7,12 +7,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-var _ interface {
-	db.Locator
-	db.Recognizer
-	db.RunFinder
-} = (*session)(nil)
-
 func (s *session) Locate(ctx context.Context) (db.Site, error) {
 	site, err := postgres.Locate(ctx, s.conn)
 	site.DefaultSchema = s.defaultSchema

@@ -7,8 +7,6 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-var _ db.Standby = (*session)(nil)
-
 func (s *session) Analyze(ctx context.Context, name db.Name) error {
 	return s.Execute(ctx, "ANALYZE "+s.quoted(name))
 }

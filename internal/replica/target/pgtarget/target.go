@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -70,14 +71,31 @@ type session struct {
 
 	plans     map[db.Name]*plan
 	converter *db.Converter
-	arrays    postgres.ColumnArrays
-	text      []byte // of one value
+	builder   statementBuilder
 	// missedUpdates counts the rows that the plain updates of an Apply didn't find.
 	missedUpdates int
 	optimism      optimism
 	// refix has the statements that undo unfixIdentities.
 	refix []string
 }
+
+// The sync finds most of these by type assertion.
+var _ interface {
+	db.Session
+	db.ComputedLister
+	db.Executor
+	db.Locator
+	db.Matcher
+	db.Protector
+	db.Purger
+	db.Rebuilder
+	db.Recognizer
+	db.RoleReleaser
+	db.RunFinder
+	db.Standby
+	db.Trier
+	schema.Session
+} = (*session)(nil)
 
 // preferKeys makes the planner find the rows of a set by their keys. By default, it would read a table of a
 // million rows for ten thousand of them.
@@ -90,6 +108,8 @@ func (t *target) Connect(ctx context.Context, term uint64) (db.Session, error) {
 	}
 
 	s := &session{target: t, conn: conn, defaultSchema: defaultSchema, plans: map[db.Name]*plan{}, converter: t.NewConverter(message.SystemPostgres)}
+	s.builder = statementBuilder{converter: s.converter, fit: s.fit}
+
 	if _, err = conn.Exec(ctx, preferKeys+"SET application_name = "+postgres.QuoteText(t.sessionPrefix()+strconv.FormatUint(term, 10))); err == nil && !t.runsTriggers.Load() {
 		err = skipTriggers(ctx, conn)
 		if s.skipsTriggers = err == nil; postgres.Code(err) == postgres.CodeNoRights {
@@ -264,18 +284,18 @@ func (s *session) Commit(ctx context.Context, update db.Update) error {
 
 	if len(update.Items) > 0 {
 		names := slices.Sorted(maps.Keys(update.Items))
-		s.arrays.Reset()
-		s.arrays.Begin(len(names))
+		s.builder.arrays.Reset()
+		s.builder.arrays.Begin(len(names))
 		for _, name := range names {
-			s.arrays.Add([]byte(name))
+			s.builder.arrays.Add([]byte(name))
 		}
 
-		s.arrays.Begin(len(names))
+		s.builder.arrays.Begin(len(names))
 		for _, name := range names {
-			s.arrays.Add(update.Items[name])
+			s.builder.arrays.Add(update.Items[name])
 		}
 
-		batch.ExecParams(strings.NewReplacer("$table", s.stateTable(), "$sync", postgres.QuoteText(s.Sync)).Replace(storeItemsSQL), s.arrays.Params(), nil, postgres.BinaryFormat, nil)
+		batch.ExecParams(strings.NewReplacer("$table", s.stateTable(), "$sync", postgres.QuoteText(s.Sync)).Replace(storeItemsSQL), s.builder.arrays.Params(), nil, postgres.BinaryFormat, nil)
 	}
 
 	batch.ExecParams("COMMIT", nil, nil, nil, nil)

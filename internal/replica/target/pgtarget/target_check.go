@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/message"
@@ -28,6 +30,15 @@ const cascadesSQL = `SELECT format('%I.%I', nspname, relname) AS name, quote_ide
 	JOIN pg_namespace n ON nspname = schema JOIN pg_class c ON relnamespace = n.oid AND relname = name::name
 	JOIN pg_constraint k ON conrelid = c.oid WHERE contype = 'f' AND conparentid = 0 AND (confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')) ORDER BY 1, 2`
 
+// checker finds what would stop a sync, or spoil its rows. It changes nothing. Its fields come from a session.
+type checker struct {
+	conn          *pgx.Conn
+	choices       db.Choices
+	defaultSchema string
+	skipsTriggers bool
+	splitNames    func([]db.Placement) (schemaNames, tableNames []string)
+}
+
 func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
 	opened, err := t.Connect(ctx, 0)
 	if err != nil {
@@ -37,7 +48,8 @@ func (t *target) Check(ctx context.Context, tables []db.Placement) ([]db.Problem
 
 	var found db.Problems
 	s := opened.(*session)
-	for _, check := range []func(context.Context, []db.Placement, *db.Problems) error{s.checkRights, s.checkColumns, s.checkCollations, s.checkCascades, s.checkRows, s.checkProtection} {
+	c := &checker{conn: s.conn, choices: t.Choices, defaultSchema: s.defaultSchema, skipsTriggers: s.skipsTriggers, splitNames: s.splitNames}
+	for _, check := range []func(context.Context, []db.Placement, *db.Problems) error{c.checkRights, c.checkColumns, c.checkCollations, c.checkCascades, c.checkRows, c.checkProtection} {
 		if err := check(ctx, tables, &found); err != nil {
 			return nil, t.WrapError("check the server", err)
 		}
@@ -56,18 +68,18 @@ func (s *session) splitNames(tables []db.Placement) (schemaNames, tableNames []s
 
 // checkCascades finds foreign keys that change a row before the logged change does. Without a key, that one
 // can't find the row, and adds a second. A session of MySQL may also have skipped the action.
-func (s *session) checkCascades(ctx context.Context, tables []db.Placement, found *db.Problems) error {
-	if s.skipsTriggers {
+func (c *checker) checkCascades(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	if c.skipsTriggers {
 		return nil
 	}
 
-	schemaNames, tableNames := s.splitNames(tables)
+	schemaNames, tableNames := c.splitNames(tables)
 	var cascades []struct {
 		Place     int
 		Name, Key string
 		Updates   bool
 	}
-	err := postgres.QueryJSON(ctx, s.conn, &cascades, cascadesSQL, schemaNames, tableNames)
+	err := postgres.QueryJSON(ctx, c.conn, &cascades, cascadesSQL, schemaNames, tableNames)
 	for _, cascade := range cascades {
 		from, what := tables[cascade.Place].From, "the foreign key "+cascade.Key+" of the target would change rows of "+cascade.Name
 		fix := "ALTER TABLE " + cascade.Name + " DROP CONSTRAINT " + cascade.Key + "; -- sync finish adds it again"
@@ -79,13 +91,13 @@ func (s *session) checkCascades(ctx context.Context, tables []db.Placement, foun
 	return err
 }
 
-func (s *session) checkRights(ctx context.Context, tables []db.Placement, found *db.Problems) error {
-	schemaNames, tableNames := s.splitNames(tables)
+func (c *checker) checkRights(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+	schemaNames, tableNames := c.splitNames(tables)
 	var schemas []struct {
 		Role, Database, Schema                   string
 		IsStandby, Exists, Creates, OwnerCreates bool
 	}
-	if err := postgres.QueryJSON(ctx, s.conn, &schemas, targetSchemasSQL, append([]string{s.defaultSchema}, schemaNames...), tableNames); err != nil {
+	if err := postgres.QueryJSON(ctx, c.conn, &schemas, targetSchemasSQL, append([]string{c.defaultSchema}, schemaNames...), tableNames); err != nil {
 		return err
 	}
 
@@ -106,7 +118,7 @@ func (s *session) checkRights(ctx context.Context, tables []db.Placement, found 
 		Name                                                   string
 		IsState, IsTable, Owns, HidesRows, Writes, OwnerWrites bool
 	}
-	if err := postgres.QueryJSON(ctx, s.conn, &existing, targetTablesSQL, append(schemaNames, s.defaultSchema), append(tableNames, db.StateTable)); err != nil {
+	if err := postgres.QueryJSON(ctx, c.conn, &existing, targetTablesSQL, append(schemaNames, c.defaultSchema), append(tableNames, db.StateTable)); err != nil {
 		return err
 	}
 
@@ -131,7 +143,7 @@ const missingCollationsSQL = `SELECT DISTINCT wanted FROM unnest($1::text[], $2:
 	WHERE wanted NOT IN (SELECT format('%I.%I', collnamespace::regnamespace::text, collname) FROM pg_collation)
 	AND NOT EXISTS (SELECT FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = schema AND relname = name::name) ORDER BY 1`
 
-func (s *session) checkCollations(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+func (c *checker) checkCollations(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	var users []db.Placement
 	var collations []string
 	for _, table := range tables {
@@ -142,11 +154,11 @@ func (s *session) checkCollations(ctx context.Context, tables []db.Placement, fo
 		}
 	}
 
-	schemaNames, tableNames := s.splitNames(users)
+	schemaNames, tableNames := c.splitNames(users)
 	var missing []struct{ Wanted string }
-	err := postgres.QueryJSON(ctx, s.conn, &missing, missingCollationsSQL, schemaNames, tableNames, collations)
+	err := postgres.QueryJSON(ctx, c.conn, &missing, missingCollationsSQL, schemaNames, tableNames, collations)
 	for _, collation := range missing {
-		*found = append(*found, s.lackOf("collation "+collation.Wanted, createAsInSource))
+		*found = append(*found, c.lackOf("collation "+collation.Wanted, createAsInSource))
 	}
 
 	return err
@@ -154,15 +166,15 @@ func (s *session) checkCollations(ctx context.Context, tables []db.Placement, fo
 
 const createAsInSource = "-- Create it as in the source, for example with pg_dump --schema-only."
 
-func (s *session) lackOf(object, fix string) db.Problem {
-	if s.Choices.IsFull() {
+func (c *checker) lackOf(object, fix string) db.Problem {
+	if c.choices.IsFull() {
 		fix = "-- Start mqbctl sync with --schema full, which creates it, or create it as in the source."
 	}
 
-	return db.Problem{What: "the target lacks the " + object, Fix: fix, IsPreparable: s.Choices.IsFull()}
+	return db.Problem{What: "the target lacks the " + object, Fix: fix, IsPreparable: c.choices.IsFull()}
 }
 
-func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found *db.Problems) error {
+func (c *checker) checkColumns(ctx context.Context, tables []db.Placement, found *db.Problems) error {
 	isChecked := map[string]bool{}
 	for _, table := range tables {
 		found.Add(len(table.Name.Table) > maxNameBytes, fmt.Sprintf("the name of %s has more than %d bytes", table.From.Name, maxNameBytes), "-- Rename the table, or leave it out.")
@@ -174,7 +186,7 @@ func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found
 				}
 
 				isChecked[needed.Name] = true
-				if err := s.checkType(ctx, needed, found); err != nil {
+				if err := c.checkType(ctx, needed, found); err != nil {
 					return err
 				}
 			}
@@ -185,22 +197,22 @@ func (s *session) checkColumns(ctx context.Context, tables []db.Placement, found
 }
 
 // checkType takes a type that is neither an enum nor a domain of the user.
-func (s *session) checkType(ctx context.Context, needed postgres.NeededType, found *db.Problems) error {
-	if exists, err := hasType(ctx, s.conn, needed); err != nil || exists {
+func (c *checker) checkType(ctx context.Context, needed postgres.NeededType, found *db.Problems) error {
+	if exists, err := hasType(ctx, c.conn, needed); err != nil || exists {
 		return err
 	}
 
 	if needed.Extension == "" {
-		*found = append(*found, s.lackOf("type "+needed.Name, createAsInSource))
+		*found = append(*found, c.lackOf("type "+needed.Name, createAsInSource))
 		return nil
 	}
 
 	var mayCreate bool
-	if err := s.conn.QueryRow(ctx, postgres.MayCreateExtensionSQL, needed.Extension).Scan(&mayCreate); err != nil || mayCreate {
+	if err := c.conn.QueryRow(ctx, postgres.MayCreateExtensionSQL, needed.Extension).Scan(&mayCreate); err != nil || mayCreate {
 		return err
 	}
 
 	// With the whole schema, its own check names the extension.
-	*found = append(*found, db.Problem{What: "the target lacks the type " + needed.Name, Fix: extensionSQL(needed) + ";", IsPreparable: s.Choices.IsFull()})
+	*found = append(*found, db.Problem{What: "the target lacks the type " + needed.Name, Fix: extensionSQL(needed) + ";", IsPreparable: c.choices.IsFull()})
 	return nil
 }

@@ -14,8 +14,6 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
-var _ db.Trier = (*session)(nil)
-
 // busyCodes mean that another session has a lock, or has just created the same thing.
 var busyCodes = []string{postgres.CodeLockTimeout, postgres.CodeUnique, "40P01", "42P06"}
 
