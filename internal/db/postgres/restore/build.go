@@ -66,7 +66,7 @@ func (p *plan) buildSteps(borrowers map[*object][]string) (steps []db.Step) {
 	for _, group := range p.groupEntries() {
 		o := p.dump.objects[group[0]]
 		statements := p.entrySQL(group[0])
-		if root := p.tableOf(group[0]); root != nil {
+		if root := p.dump.tableOf(group[0]); root != nil {
 			o, statements = root, p.tableSQL(root, group)
 		}
 
@@ -110,7 +110,7 @@ func (p *plan) groupEntries() [][]*pgdump.Entry {
 			continue
 		}
 
-		table := p.tableOf(entry)
+		table := p.dump.tableOf(entry)
 		if table == nil || byTable[table] == nil {
 			byTable[table] = &group{}
 		}

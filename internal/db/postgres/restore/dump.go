@@ -21,10 +21,11 @@ import (
 
 // dump ties the entries of pg_dump to the objects of the source.
 type dump struct {
+	source  *schema.Inventory
 	entries []*pgdump.Entry
 	// objects lacks the entries of what is left out.
 	objects map[*pgdump.Entry]*object
-	// definitions has the entry that creates an object. That of a column only sets its default.
+	// definitions has the entry that creates an object. The entry of a column only sets its default.
 	definitions map[*object]*pgdump.Entry
 	// indexes has these and the constraints with one, by their quoted names.
 	indexes map[string]*object
@@ -45,74 +46,76 @@ const undumpedSQL = `SELECT nspname AS schema, relname AS table FROM pg_class c 
 	WHERE relkind IN ('r', 'p') AND c.oid >= 16384 AND relpersistence <> 't'
 	AND (starts_with(relname, '` + db.OwnPrefix + `') OR NOT has_schema_privilege(n.oid, 'USAGE') OR NOT has_table_privilege(c.oid, 'SELECT'))`
 
-func (p *plan) readDump(ctx context.Context) error {
+func (r Restorer) readDump(ctx context.Context, compared *schema.Comparison) (dump, error) {
 	hash := sha256.New()
-	for _, o := range p.Source.Objects {
+	for _, o := range compared.Source.Objects {
 		if o.Class != 0 || o.Kind == kindChangedRights {
 			fmt.Fprintln(hash, o.Address, o.Identity, o.Properties)
 		}
 	}
 
 	fingerprint := string(hash.Sum(nil))
-	entries, isCached := p.from.Cache.dumps.Load(fingerprint)
+	entries, isCached := r.Cache.dumps.Load(fingerprint)
 	if !isCached {
 		var err error
-		if entries, err = p.runDump(ctx); err != nil {
-			return err
+		if entries, err = r.runDump(ctx, compared); err != nil {
+			return dump{}, err
 		}
 
-		p.from.Cache.dumps.Clear()
-		p.from.Cache.dumps.Store(fingerprint, entries)
+		r.Cache.dumps.Clear()
+		r.Cache.dumps.Store(fingerprint, entries)
 	}
 
-	p.assignEntries(entries.([]*pgdump.Entry))
-	return p.requireDumpedTables()
+	read := newDump(compared.Source, entries.([]*pgdump.Entry))
+	return read, read.requireDumpedTables()
 }
 
-func (p *plan) assignEntries(entries []*pgdump.Entry) {
-	p.dump = dump{entries: entries, objects: map[*pgdump.Entry]*object{}, definitions: map[*object]*pgdump.Entry{}, indexes: map[string]*object{}}
-	for _, o := range filter(p.Source.Objects, hasIndex) {
-		p.dump.indexes[postgres.QuoteName(o.FullName())] = o
+func newDump(source *schema.Inventory, entries []*pgdump.Entry) dump {
+	d := dump{source: source, entries: entries, objects: map[*pgdump.Entry]*object{}, definitions: map[*object]*pgdump.Entry{}, indexes: map[string]*object{}}
+	for _, o := range filter(source.Objects, hasIndex) {
+		d.indexes[postgres.QuoteName(o.FullName())] = o
 	}
 
-	for _, entry := range p.dump.entries {
-		o := p.objectOf(entry)
-		if p.dump.objects[entry] = o; o != nil && entry.Class != 0 && p.dump.definitions[o] == nil {
-			p.dump.definitions[o] = entry
+	for _, entry := range d.entries {
+		o := d.objectOf(entry)
+		if d.objects[entry] = o; o != nil && entry.Class != 0 && d.definitions[o] == nil {
+			d.definitions[o] = entry
 		}
 	}
+
+	return d
 }
 
-func (p *plan) runDump(ctx context.Context) ([]*pgdump.Entry, error) {
-	if p.from.Side.TLS != nil {
+func (r Restorer) runDump(ctx context.Context, compared *schema.Comparison) ([]*pgdump.Entry, error) {
+	if r.Side.TLS != nil {
 		return nil, fault.Permanent(errors.New("pg_dump can't use the tls settings of a route"), "put sslmode and sslrootcert into the source's URL")
 	}
 
-	program, err := pgdump.Find(ctx, p.Source.Version, p.Target.Version)
+	program, err := pgdump.Find(ctx, compared.Source.Version, compared.Target.Version)
 	if err != nil {
 		return nil, err
 	}
 
 	var undumped []db.Name
-	login := pgdump.Login{URL: p.from.Side.URL}
-	err = p.from.Query(ctx, "list the tables", func(ctx context.Context, conn *pgx.Conn) error {
+	login := pgdump.Login{URL: r.Side.URL}
+	err = r.Query(ctx, "list the tables", func(ctx context.Context, conn *pgx.Conn) error {
 		return postgres.QueryJSON(ctx, conn, &undumped, undumpedSQL)
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	if login.Password, err = p.from.Side.Config.Password(ctx); err != nil {
-		return nil, p.from.Side.WrapError("log in", err)
+	if login.Password, err = r.Side.Config.Password(ctx); err != nil {
+		return nil, r.Side.WrapError("log in", err)
 	}
 
 	return program.Dump(ctx, login, lists.Map(undumped, postgres.QuoteName))
 }
 
 // requireDumpedTables keeps a table from being replaced by nothing.
-func (p *plan) requireDumpedTables() error {
-	for _, table := range ofKind(p.Source.Objects, schema.KindTable) {
-		if p.dump.definitions[table] == nil {
+func (d dump) requireDumpedTables() error {
+	for _, table := range ofKind(d.source.Objects, schema.KindTable) {
+		if d.definitions[table] == nil {
 			return fault.Permanent(fmt.Errorf("source: pg_dump can't read %s", table.Key()), "let the source's role select from it, or leave it out; if it was just dropped, run the command again")
 		}
 	}
@@ -120,20 +123,20 @@ func (p *plan) requireDumpedTables() error {
 	return nil
 }
 
-func (p *plan) objectOf(entry *pgdump.Entry) *object {
+func (d dump) objectOf(entry *pgdump.Entry) *object {
 	switch {
 	case entry.Class != 0:
-		return p.Source.At(schema.Address{Class: entry.Class, OID: entry.OID})
+		return d.source.At(schema.Address{Class: entry.Class, OID: entry.OID})
 	case entry.Type == "INDEX ATTACH":
-		_, part := p.dump.attached(entry)
+		_, part := d.attached(entry)
 		return part
 	case entry.Name == `SCHEMA "public"`:
-		return p.Source.Find("schema public")
+		return d.source.Find("schema public")
 	case entry.Type == "USER MAPPING": // it has no address
 		name := strings.Replace(strings.TrimPrefix(entry.Name, "USER MAPPING "), " SERVER ", " on server ", 1)
-		return cmp.Or(filter(ofKind(p.Source.Objects, "user mapping"), func(o *object) bool { return strings.ReplaceAll(o.Identity, `"`, "") == name })...)
+		return cmp.Or(filter(ofKind(d.source.Objects, "user mapping"), func(o *object) bool { return strings.ReplaceAll(o.Identity, `"`, "") == name })...)
 	case len(entry.Needs) > 0:
-		return p.objectOf(entry.Needs[0])
+		return d.objectOf(entry.Needs[0])
 	}
 
 	return nil

@@ -78,7 +78,7 @@ func (r Restorer) PreparingSteps(ctx context.Context, target db.Session, handove
 	// The first start shows that pg_dump can connect.
 	needed := p.findPrerequisites()
 	if len(needed) > 0 || p.storedCount == 0 {
-		err = p.readDump(ctx)
+		p.dump, err = r.readDump(ctx, p.Comparison)
 	} else {
 		_, err = pgdump.Find(ctx, p.Source.Version, p.Target.Version)
 	}

@@ -64,7 +64,7 @@ func (r Restorer) FinishingSteps(ctx context.Context, target db.Session, handove
 		return nil, err
 	}
 
-	if err := p.readDump(ctx); err != nil {
+	if p.dump, err = r.readDump(ctx, p.Comparison); err != nil {
 		return nil, err
 	}
 

@@ -12,8 +12,8 @@ import (
 )
 
 // tableOf returns the table that the sync can't write without an entry, or nil. It needs all partitions, and the key.
-func (p *plan) tableOf(entry *pgdump.Entry) *object {
-	if o := p.dump.objects[entry]; entry.Type == "TABLE" || entry.Type == "TABLE ATTACH" || isKey(o) || p.isPartOfKey(o) {
+func (d dump) tableOf(entry *pgdump.Entry) *object {
+	if o := d.objects[entry]; entry.Type == "TABLE" || entry.Type == "TABLE ATTACH" || isKey(o) || isPartOfKey(o) {
 		return topOf(o)
 	}
 
@@ -21,8 +21,8 @@ func (p *plan) tableOf(entry *pgdump.Entry) *object {
 }
 
 // isPartOfKey reports whether an index of a partition belongs to the key of its parent.
-func (p *plan) isPartOfKey(o *object) bool {
-	return o.Is("inherited") && slices.ContainsFunc(ofKind(o.Needs, o.Kind), func(whole *object) bool { return isKey(whole) || p.isPartOfKey(whole) })
+func isPartOfKey(o *object) bool {
+	return o.Is("inherited") && slices.ContainsFunc(ofKind(o.Needs, o.Kind), func(whole *object) bool { return isKey(whole) || isPartOfKey(whole) })
 }
 
 // tableSQL creates, completes or replaces a table with its partitions and its key.
