@@ -102,7 +102,7 @@ func (r *reader) openView(ctx context.Context) error {
 		return err
 	}
 
-	if err := dial.GiveWay(ctx, conn, r.lend, func(ctx context.Context) error { return r.beginView(ctx, conn) }); err != nil {
+	if err := dial.GiveWay(ctx, conn, r.session.lend, func(ctx context.Context) error { return r.beginView(ctx, conn) }); err != nil {
 		dial.CloseConn(conn)
 		return err
 	}
@@ -151,7 +151,7 @@ func (r *reader) beginView(ctx context.Context, conn *pgx.Conn) (err error) {
 		return err
 	}
 
-	if err := r.watchTables(ctx, conn); err != nil {
+	if err := r.watcher.watchTables(ctx, conn); err != nil {
 		return err
 	}
 

@@ -26,23 +26,34 @@ func (s *source) connectForQueries(ctx context.Context) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// withCatalog runs queries on the reader's second connection, since the first one streams. If the
-// server has closed it while it was idle, the queries run again on a new one.
-func (r *reader) withCatalog(ctx context.Context, query func(conn *pgx.Conn) error) (err error) {
-	if r.catalog != nil && !r.catalog.IsClosed() {
-		if err := query(r.catalog); err == nil || !r.catalog.IsClosed() || ctx.Err() != nil {
+// catalogConn is the second connection of a reader, whose first one streams. It connects when it is first used.
+type catalogConn struct {
+	connect func(context.Context) (*pgx.Conn, error)
+	conn    *pgx.Conn
+}
+
+// use runs queries. If the server has closed the connection while it was idle, they run again on a new one.
+func (c *catalogConn) use(ctx context.Context, query func(conn *pgx.Conn) error) (err error) {
+	if c.conn != nil && !c.conn.IsClosed() {
+		if err := query(c.conn); err == nil || !c.conn.IsClosed() || ctx.Err() != nil {
 			return err
 		}
 	}
 
-	if r.catalog, err = r.connectForQueries(ctx); err != nil {
+	if c.conn, err = c.connect(ctx); err != nil {
 		return err
 	}
 
-	return query(r.catalog)
+	return query(c.conn)
 }
 
-// catalogTable is a table as it is now. That of a dropped table is empty.
+func (c *catalogConn) close() {
+	if c.conn != nil {
+		_ = c.conn.Close(context.Background())
+	}
+}
+
+// catalogTable is a table as it is now. It is empty if the table was dropped.
 type catalogTable struct{ dial.Relation }
 
 func lookUpTable(ctx context.Context, conn *pgx.Conn, oid uint32) (*catalogTable, error) {

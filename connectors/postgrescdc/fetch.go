@@ -64,7 +64,7 @@ func (f *fetcher) run(ctx context.Context, tables []copiedTable, from *changes.B
 	defer panics.Recover(func(bug error) { f.err = bug; dial.CloseConn(f.conn) })
 
 	f.filling, f.spare = &page{}, &page{}
-	f.err = dial.GiveWay(ctx, f.conn, f.reader.lend, func(ctx context.Context) (err error) {
+	f.err = dial.GiveWay(ctx, f.conn, f.reader.session.lend, func(ctx context.Context) (err error) {
 		for i := 0; err == nil && i < len(tables); i++ {
 			err = f.fetchTable(ctx, &tables[i], from)
 		}
@@ -209,7 +209,7 @@ func (f *fetcher) receiveRows(ctx context.Context, result *pgconn.ResultReader) 
 
 // checkPolicies uses another connection. The server applies the present policies, which the snapshot may not see.
 func (f *fetcher) checkPolicies(ctx context.Context, table *copiedTable) error {
-	return f.reader.withCatalog(ctx, func(conn *pgx.Conn) error {
+	return f.reader.catalog.use(ctx, func(conn *pgx.Conn) error {
 		var hidesRows bool
 		err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_class c WHERE c.oid = $1 AND "+dial.HidesRowsSQL+")", table.OID).Scan(&hidesRows)
 		if hidesRows {

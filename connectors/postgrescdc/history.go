@@ -27,7 +27,7 @@ func (r *reader) witnessCopy(ctx context.Context) error {
 		return nil
 	}
 
-	witness, err := r.next.Copied.Renew(ctx, r.conn)
+	witness, err := r.next.Copied.Renew(ctx, r.session.conn)
 	if err != nil {
 		return r.wrapError("mark the log", err)
 	}

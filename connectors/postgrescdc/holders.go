@@ -73,18 +73,18 @@ func (s *source) requireAllRows(ctx context.Context, conn *pgx.Conn) (missedRows
 }
 
 // watchHolders looks twice before it stops the route, since a child may have joined after the members were listed.
-func (r *reader) watchHolders(ctx context.Context, conn *pgx.Conn, members []member) error {
-	missed, err := r.findMissedRows(ctx, conn, members, false)
-	if err != nil || missed == r.warnedOf {
+func (w *watcher) watchHolders(ctx context.Context, conn *pgx.Conn, members []member) error {
+	missed, err := w.source.findMissedRows(ctx, conn, members, false)
+	if err != nil || missed == w.warnedOf {
 		return err
 	}
 
-	if missed, err = r.requireAllRows(ctx, conn); err != nil {
+	if missed, err = w.source.requireAllRows(ctx, conn); err != nil {
 		return err
 	}
 
-	if r.warnedOf = missed; missed.problem != "" {
-		r.claim.Log.Warn(missed.String())
+	if w.warnedOf = missed; missed.problem != "" {
+		w.log.Warn(missed.String())
 	}
 
 	return nil

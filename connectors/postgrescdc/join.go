@@ -176,7 +176,7 @@ func (r *reader) isAfter(ctx context.Context, table *catalogTable, key changes.R
 
 	sql := fmt.Sprintf("SELECT FROM (SELECT %s FROM %s WHERE false UNION ALL SELECT %s) changed WHERE %s",
 		dial.QuoteList(table.keyNames()), table.from(), strings.Join(places, ", "), table.afterKey())
-	err = r.withCatalog(ctx, func(conn *pgx.Conn) error {
+	err = r.catalog.use(ctx, func(conn *pgx.Conn) error {
 		tag, err := conn.PgConn().ExecParams(ctx, sql, slices.Concat(start, row), slices.Concat(types, types), nil, nil).Close()
 		isAfter = tag.RowsAffected() > 0
 		return err

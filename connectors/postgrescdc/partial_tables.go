@@ -113,7 +113,7 @@ func (s *source) checkPartialTables(ctx context.Context, conn *pgx.Conn, oldRows
 
 // warnOfPartialTables logs the result of checkPartialTables at the start of a run.
 func (r *reader) warnOfPartialTables(ctx context.Context) error {
-	return r.wrapError("check the replica identities", r.withCatalog(ctx, func(conn *pgx.Conn) error {
+	return r.wrapError("check the replica identities", r.catalog.use(ctx, func(conn *pgx.Conn) error {
 		tables, warnings, err := r.checkPartialTables(ctx, conn, r.OldRows)
 		for _, table := range tables {
 			r.OldRows.Warn(r.claim.Log, table)
@@ -137,7 +137,7 @@ func (r *reader) checkOldRows(ctx context.Context, changed *relation) error {
 		return nil
 	}
 
-	return r.wrapError("check the replica identities", r.withCatalog(ctx, func(conn *pgx.Conn) error {
+	return r.wrapError("check the replica identities", r.catalog.use(ctx, func(conn *pgx.Conn) error {
 		tables, err := describePartialTables(ctx, conn, []int64{int64(changed.oid)}, true)
 		for _, table := range tables {
 			r.OldRows.Warn(r.claim.Log, table)

@@ -28,9 +28,10 @@ const confirmPoll = 20 * time.Millisecond
 // reader is a cdc.Feed. It numbers the changes in the log, and skips those that the output has.
 type reader struct {
 	*cdc.Reader
-	*session
-	claim connectors.Claim
-	share changes.Share // of a snapshot
+	*source
+	session *session
+	claim   connectors.Claim
+	share   changes.Share // of a snapshot
 
 	log       atomic.Pointer[capture.Log] // nil until the copy is done
 	confirmed atomic.Uint64               // LSN up to which all changes are durable
@@ -50,19 +51,20 @@ type reader struct {
 	received     capture.LSN // everything before was received
 	target       capture.LSN // where exit_on_empty ends
 
-	copier  *copier   // while the tables are copied
-	catalog *pgx.Conn // see withCatalog
-
-	tables    tableList
-	members   []member // that tables was made of
-	outlines  outlines
-	outdated  map[uint32]bool // the tables that checkSent has reported
-	nextWatch time.Time
-	// firstOutlines are the oldest that this run knows.
-	firstOutlines outlines
+	copier   *copier // while the tables are copied
+	catalog  *catalogConn
+	watcher  *watcher
+	outdated map[uint32]bool // the tables that checkSent has reported
 	// sent is what the position of the last batch says about the server.
 	sent serverNotes
 }
+
+// The engine finds Finisher by type assertion.
+var _ interface {
+	connectors.Reader
+	connectors.Finisher
+	cdc.Feed
+} = (*reader)(nil)
 
 // transaction is the transaction whose changes are being received.
 type transaction struct {
@@ -82,10 +84,11 @@ type transaction struct {
 
 func newReader(session *session, claim connectors.Claim, from position) *reader {
 	r := &reader{
-		session: session, claim: claim, restore: func() {}, next: from, tables: decodeTableList(from.Tables), sent: from.serverNotes,
-		outlines: decodeOutlines(from.Outlines), outdated: map[uint32]bool{},
+		source: session.source, session: session, claim: claim, restore: func() {}, next: from, sent: from.serverNotes,
+		catalog: &catalogConn{connect: session.connectForQueries}, outdated: map[uint32]bool{},
 		relations: map[uint32]*relation{}, descriptions: map[uint32]*message.Table{}, domains: map[uint32]uint32{},
 	}
+	r.watcher = &watcher{source: r.source, catalog: r.catalog, log: claim.Log, next: &r.next, tables: decodeTableList(from.Tables), outlines: decodeOutlines(from.Outlines)}
 	r.Reader = cdc.NewReader(r, claim, cdc.Options{Prefix: "postgres.", SplitsKeyChanges: r.config.SplitKeyChange, Consume: r.config.Consume, StatusInterval: r.config.StatusInterval})
 	r.confirmed.Store(uint64(from.lsn))
 	return r
@@ -127,7 +130,7 @@ func (r *reader) IsDrained(ctx context.Context) (isDrained, mustSave bool, err e
 		return false, false, nil
 	}
 
-	err = r.watchNow(ctx)
+	err = r.watcher.watchNow(ctx)
 	return true, r.next.serverNotes != r.sent, err
 }
 
@@ -143,15 +146,15 @@ func (r *reader) Follow(ctx context.Context) error {
 		r.interrupter, r.restore = ctx, r.log.Load().InterruptWith(ctx)
 	}
 
-	return r.watchIfDue(ctx)
+	return r.watcher.watchIfDue(ctx)
 }
 
 func (r *reader) openLog(ctx context.Context) (err error) {
-	if r.target, err = r.logEnd(ctx); err != nil {
+	if r.target, err = r.session.logEnd(ctx); err != nil {
 		return err
 	}
 
-	log, err := capture.OpenLog(ctx, r.conn, r.buffer, r.logOptions(r.next.lsn))
+	log, err := capture.OpenLog(ctx, r.session.conn, r.session.buffer, r.logOptions(r.next.lsn))
 	if err != nil {
 		return r.slotError("start reading", err)
 	}
@@ -266,7 +269,7 @@ func (r *reader) Finish(ctx context.Context) error {
 
 	for durable := capture.LSN(r.confirmed.Load()); ; {
 		var slot *capture.SlotState
-		err := r.withCatalog(ctx, func(conn *pgx.Conn) (err error) {
+		err := r.catalog.use(ctx, func(conn *pgx.Conn) (err error) {
 			slot, err = r.slot().Find(ctx, conn)
 			return err
 		})
@@ -292,13 +295,11 @@ func (r *reader) Close() error {
 	defer r.Reading.Unlock()
 
 	r.closeCopier()
-	if r.catalog != nil {
-		_ = r.catalog.Close(context.Background())
-	}
+	r.catalog.close()
 
 	log := r.log.Load()
 	if log == nil {
-		return r.conn.Close(context.Background())
+		return r.session.conn.Close(context.Background())
 	}
 
 	r.restore()

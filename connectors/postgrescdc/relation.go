@@ -82,7 +82,7 @@ func (r *reader) findRelation(ctx context.Context, oid uint32) (*relation, error
 		return relation, nil
 	}
 
-	err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
+	err := r.catalog.use(ctx, func(conn *pgx.Conn) error {
 		catalog, err := lookUpTable(ctx, conn, oid)
 		if err == nil && r.next.backfill != nil {
 			err = conn.QueryRow(ctx, "SELECT format('%I.%I', $1::text, $2::text)", string(relation.schema), string(relation.table)).Scan(&relation.quotedName)

@@ -82,5 +82,5 @@ func (r *reader) reportReordered(table *catalogTable) error {
 		return r.copyGap(fmt.Errorf("table %s %s: %w", table.QuotedName, event, connectors.ErrGap))
 	}
 
-	return r.reportFact(cdc.Rewritten, table.QuotedName, event)
+	return r.watcher.reportFact(cdc.Rewritten, table.QuotedName, event)
 }

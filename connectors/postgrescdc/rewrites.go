@@ -16,18 +16,18 @@ import (
 const unsentRows = ", and the server sends no changes for the rows that it had"
 
 // compareRows reports what may have changed the rows of a table that was published all the time.
-func (r *reader) compareRows(ctx context.Context, conn *pgx.Conn, m *member, hasNewFile, isAltered bool) error {
+func (w *watcher) compareRows(ctx context.Context, conn *pgx.Conn, m *member, hasNewFile, isAltered bool) error {
 	if m.hasPartitions || m.relation == nil {
 		return nil
 	}
 
-	if err := r.compareAttachment(ctx, conn, m); err != nil {
+	if err := w.compareAttachment(ctx, conn, m); err != nil {
 		return err
 	}
 
 	var changed dial.ColumnChanges
-	if r.outlines != nil {
-		changed = m.relation.ChangesSince(r.outlines[m.oid].Outline)
+	if w.outlines != nil {
+		changed = m.relation.ChangesSince(w.outlines[m.oid].Outline)
 	}
 
 	// TRUNCATE and VACUUM FULL also give a table a new file. The first finding counts.
@@ -40,7 +40,7 @@ func (r *reader) compareRows(ctx context.Context, conn *pgx.Conn, m *member, has
 		{hasNewFile && isAltered, rewrittenRow, cdc.Converted, "was rewritten by ALTER TABLE"},
 		{hasNewFile && changed.IsRetyped, rowBeforeAlter, cdc.Converted, "was rewritten by ALTER TABLE"},
 		{changed.HasRenamedLabel, anyRow, cdc.Converted, "has an enum whose label was renamed"},
-		{changed.IsFilled && cdc.FollowsColumns(r.spec), anyRow, cdc.Converted, "got a column with a default"},
+		{changed.IsFilled && cdc.FollowsColumns(w.source.spec), anyRow, cdc.Converted, "got a column with a default"},
 		{hasNewFile && m.isPartition && m.isViaRoot, "", cdc.Suspected, "may have been truncated without its root"},
 		{hasNewFile && changed.IsTouched, "", cdc.Suspected, "may have been rewritten by ALTER TABLE"},
 		{hasNewFile && isAltered, rowBeforeAlter, cdc.Suspected, "may have been rewritten by ALTER TABLE"},
@@ -57,7 +57,7 @@ func (r *reader) compareRows(ctx context.Context, conn *pgx.Conn, m *member, has
 		}
 
 		if finding.holds {
-			return r.reportFact(finding.fact, m.name, finding.event+unsentRows)
+			return w.reportFact(finding.fact, m.name, finding.event+unsentRows)
 		}
 	}
 
@@ -65,14 +65,14 @@ func (r *reader) compareRows(ctx context.Context, conn *pgx.Conn, m *member, has
 }
 
 // compareAttachment reports rows that have left or joined a root, although their table stays in the publication.
-func (r *reader) compareAttachment(ctx context.Context, conn *pgx.Conn, m *member) error {
-	known := r.outlines[m.oid]
-	if r.outlines == nil || known.Attachment == hashPath(m.attachment) {
+func (w *watcher) compareAttachment(ctx context.Context, conn *pgx.Conn, m *member) error {
+	known := w.outlines[m.oid]
+	if w.outlines == nil || known.Attachment == hashPath(m.attachment) {
 		return nil
 	}
 
 	if known.Attachment != 0 {
-		if err := r.reportDetached(m.name); err != nil {
+		if err := w.reportDetached(m.name); err != nil {
 			return err
 		}
 	}
@@ -85,52 +85,52 @@ func (r *reader) compareAttachment(ctx context.Context, conn *pgx.Conn, m *membe
 		return err
 	}
 
-	return r.reportFact(cdc.Rewritten, m.name, "was attached"+unsentRows)
+	return w.reportFact(cdc.Rewritten, m.name, "was attached"+unsentRows)
 }
 
 // compareNewTable reports the rows that a table had before it joined, and what has happened to it since.
-func (r *reader) compareNewTable(ctx context.Context, conn *pgx.Conn, m *member) error {
-	if err := r.reportJoined(ctx, conn, m, "joined the publication"); err != nil {
+func (w *watcher) compareNewTable(ctx context.Context, conn *pgx.Conn, m *member) error {
+	if err := w.reportJoined(ctx, conn, m, "joined the publication"); err != nil {
 		return err
 	}
 
-	return r.compareRows(ctx, conn, m, m.file != strconv.FormatUint(uint64(m.oid), 10), m.isAltered) // the first file of a table has its number
+	return w.compareRows(ctx, conn, m, m.file != strconv.FormatUint(uint64(m.oid), 10), m.isAltered) // the first file of a table has its number
 }
 
 // reportLeaving reports a table that the publication had at the last look.
-func (r *reader) reportLeaving(oid uint32) error {
-	known, ok := r.outlines[oid]
+func (w *watcher) reportLeaving(oid uint32) error {
+	known, ok := w.outlines[oid]
 	if !ok {
 		known.Name = "with the OID " + strconv.FormatUint(uint64(oid), 10)
 	}
 
-	return r.reportDropped(known.Name, known.IsPartition)
+	return w.reportDropped(known.Name, known.IsPartition)
 }
 
-func (r *reader) reportDropped(name string, isPartition bool) error {
+func (w *watcher) reportDropped(name string, isPartition bool) error {
 	fact := cdc.Dropped
 	if isPartition {
 		fact = cdc.Purged
 	}
 
-	if fact.Stops(r.config.Consume, r.config.OnRewrite) {
-		return r.reportFact(fact, name, "was dropped or has left the publication"+unsentRows)
+	if fact.Stops(w.source.config.Consume, w.source.config.OnRewrite) {
+		return w.reportFact(fact, name, "was dropped or has left the publication"+unsentRows)
 	}
 
-	r.claim.Log.Warn("a table was dropped or has left the publication; the output keeps its rows and gets no more changes", "table", name)
+	w.log.Warn("a table was dropped or has left the publication; the output keeps its rows and gets no more changes", "table", name)
 	return nil
 }
 
-func (r *reader) reportDetached(name string) error {
-	return r.reportFact(cdc.Purged, name, "was detached from its root"+unsentRows)
+func (w *watcher) reportDetached(name string) error {
+	return w.reportFact(cdc.Purged, name, "was detached from its root"+unsentRows)
 }
 
 // reportFact stops the route or warns, as its settings say.
-func (r *reader) reportFact(fact cdc.Fact, table, what string) error {
-	if !fact.Stops(r.config.Consume, r.config.OnRewrite) {
-		r.claim.Log.Warn("the output may have a gap: a table "+what+" ("+remedy.RowsMissing(r.spec)+")", "table", table)
+func (w *watcher) reportFact(fact cdc.Fact, table, what string) error {
+	if !fact.Stops(w.source.config.Consume, w.source.config.OnRewrite) {
+		w.log.Warn("the output may have a gap: a table "+what+" ("+remedy.RowsMissing(w.source.spec)+")", "table", table)
 		return nil
 	}
 
-	return r.gapWithHint(fmt.Errorf("table %s %s: %w", table, what, connectors.ErrGap), remedy.RowsUnlogged(r.spec))
+	return w.source.gapWithHint(fmt.Errorf("table %s %s: %w", table, what, connectors.ErrGap), remedy.RowsUnlogged(w.source.spec))
 }

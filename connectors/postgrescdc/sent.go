@@ -35,22 +35,22 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 		return nil
 	}
 
-	if !r.isDetached(relation.leaf) && r.matchSent(relation, sent) && relation.hasLabels(r.pending.New) {
+	if !r.watcher.isDetached(relation.leaf) && r.watcher.matchSent(relation, sent, r.transaction.number) && relation.hasLabels(r.pending.New) {
 		relation.isChecked = true
 		return nil
 	}
 
-	err := r.watchNow(ctx)
-	switch known, exists := r.outlines[sent.RelationID]; {
+	err := r.watcher.watchNow(ctx)
+	switch known, exists := r.watcher.outlines[sent.RelationID]; {
 	case err != nil:
 	case !exists:
-		err = r.reportDropped(sent.Namespace+"."+sent.RelationName, relation.leaf != nil)
-	case r.isDetached(relation.leaf):
-		err = r.reportDetached(known.Name)
-	case !r.matchSent(relation, sent):
-		err = r.reportFact(cdc.Altered, known.Name, "has other columns"+unsentRows)
+		err = r.watcher.reportDropped(sent.Namespace+"."+sent.RelationName, relation.leaf != nil)
+	case r.watcher.isDetached(relation.leaf):
+		err = r.watcher.reportDetached(known.Name)
+	case !r.watcher.matchSent(relation, sent, r.transaction.number):
+		err = r.watcher.reportFact(cdc.Altered, known.Name, "has other columns"+unsentRows)
 	case !relation.hasLabels(r.pending.New):
-		err = r.reportFact(cdc.Converted, known.Name, "has an enum whose label was renamed"+unsentRows)
+		err = r.watcher.reportFact(cdc.Converted, known.Name, "has an enum whose label was renamed"+unsentRows)
 	default:
 		return nil
 	}
@@ -60,18 +60,18 @@ func (r *reader) checkSent(ctx context.Context, relation *relation) error {
 }
 
 // isDetached reports whether the partition of a change, if it has one, was without a root at the last look at the catalog.
-func (r *reader) isDetached(leaf *capture.SentTable) bool {
-	return leaf != nil && !r.outlines[leaf.RelationID].IsPartition
+func (w *watcher) isDetached(leaf *capture.SentTable) bool {
+	return leaf != nil && !w.outlines[leaf.RelationID].IsPartition
 }
 
 // matchSent reports whether the last look at the catalog has found the columns of the pending change. It takes their labels from there.
-func (r *reader) matchSent(relation *relation, sent *capture.SentTable) bool {
-	at := slices.IndexFunc(r.members, func(m member) bool { return m.oid == sent.RelationID && m.relation != nil })
+func (w *watcher) matchSent(relation *relation, sent *capture.SentTable, transaction uint32) bool {
+	at := slices.IndexFunc(w.members, func(m member) bool { return m.oid == sent.RelationID && m.relation != nil })
 	if at < 0 {
 		return false
 	}
 
-	table := r.members[at].relation
+	table := w.members[at].relation
 	relation.enums = nil
 	for i, column := range relation.columns {
 		present := table.Attribute(column.Name)
@@ -80,7 +80,7 @@ func (r *reader) matchSent(relation *relation, sent *capture.SentTable) bool {
 		}
 
 		// A new column that was altered after the change may have got the name of another one.
-		if first, ok := r.firstOutlines[sent.RelationID]; ok && present.Number > first.LastNumber && int32(present.Writer-r.transaction.number) > 0 {
+		if first, ok := w.firstOutlines[sent.RelationID]; ok && present.Number > first.LastNumber && int32(present.Writer-transaction) > 0 {
 			return false
 		}
 

@@ -23,8 +23,6 @@ type session struct {
 	*source
 	conn   *pgx.Conn
 	buffer *bufio.Reader // what has arrived
-
-	warnedOf missedRows // by watchHolders
 }
 
 // dialSession opens an ordinary connection for a snapshot that is split. Its ranges never stream, and would

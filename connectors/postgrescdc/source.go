@@ -135,7 +135,7 @@ func (s *source) Open(ctx context.Context, claim connectors.Claim) (connectors.R
 		return reader, nil
 	}
 
-	if err = reader.watchNow(ctx); err == nil {
+	if err = reader.watcher.watchNow(ctx); err == nil {
 		err = reader.warnOfPartialTables(ctx)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"reflect"
 	"regexp"
 	"slices"
@@ -21,9 +22,26 @@ import (
 )
 
 // The stream says nothing when a table is replaced or rewritten, or joins the publication with its
-// rows. So the position has a list of the tables, and the reader compares it with the catalog.
+// rows. So the position has a list of the tables, and the watcher compares it with the catalog.
 
-// tableList is the publication as the reader last saw it.
+// watcher compares the tables of the publication with what they were, and reports the gaps that this shows.
+type watcher struct {
+	source  *source
+	catalog *catalogConn
+	log     *slog.Logger
+	// next is the reader's position. The watcher reads how far the copy is, and writes Tables and Outlines.
+	next *position
+
+	tables    tableList
+	members   []member // that tables was made of
+	outlines  outlines
+	nextWatch time.Time
+	// firstOutlines are the oldest that this run knows.
+	firstOutlines outlines
+	warnedOf      missedRows // by watchHolders
+}
+
+// tableList is the publication as the watcher last saw it.
 type tableList struct {
 	publication publicationRecord
 	// isKnown is false if the position has no tables: it is the first one, it is from an older
@@ -95,23 +113,23 @@ func (l *tableList) isOf(publication string) bool {
 
 // watchIfDue compares the tables once in each status interval. With very many tables it does so less
 // often, to leave most of the time to the changes.
-func (r *reader) watchIfDue(ctx context.Context) error {
-	if time.Now().Before(r.nextWatch) {
+func (w *watcher) watchIfDue(ctx context.Context) error {
+	if time.Now().Before(w.nextWatch) {
 		return nil
 	}
 
-	return r.watchNow(ctx)
+	return w.watchNow(ctx)
 }
 
-func (r *reader) watchNow(ctx context.Context) error {
+func (w *watcher) watchNow(ctx context.Context) error {
 	var took time.Duration
-	err := r.withCatalog(ctx, func(conn *pgx.Conn) error {
+	err := w.catalog.use(ctx, func(conn *pgx.Conn) error {
 		start := time.Now()
 		defer func() { took = time.Since(start) }()
-		return r.watchTables(ctx, conn)
+		return w.watchTables(ctx, conn)
 	})
 	if err == nil {
-		r.nextWatch = time.Now().Add(max(r.config.StatusInterval, min(20*took, time.Minute)))
+		w.nextWatch = time.Now().Add(max(w.source.config.StatusInterval, min(20*took, time.Minute)))
 	}
 
 	return err
@@ -119,89 +137,89 @@ func (r *reader) watchNow(ctx context.Context) error {
 
 // watchTables returns a gap if the output lacks rows or changes because of what happened to the
 // tables. Otherwise it puts the present tables into the position.
-func (r *reader) watchTables(ctx context.Context, conn *pgx.Conn) error {
-	if r.config.Consume == "snapshot" {
+func (w *watcher) watchTables(ctx context.Context, conn *pgx.Conn) error {
+	if w.source.config.Consume == "snapshot" {
 		return nil
 	}
 
-	oid, err := r.findPublication(ctx, conn)
+	oid, err := w.source.findPublication(ctx, conn)
 	if err != nil {
 		return err
 	}
 
-	if oid == 0 || r.tables.isOf(r.config.Publication) && oid != r.tables.publication.OID {
-		return r.publicationGap()
+	if oid == 0 || w.tables.isOf(w.source.config.Publication) && oid != w.tables.publication.OID {
+		return w.source.publicationGap()
 	}
 
-	members, err := listMembers(ctx, conn, r.config.Publication)
+	members, err := listMembers(ctx, conn, w.source.config.Publication)
 	if err != nil {
-		return r.wrapError("read publication "+r.config.Publication, err)
+		return w.source.wrapError("read publication "+w.source.config.Publication, err)
 	}
 
-	if err := r.watchHolders(ctx, conn, members); err != nil {
+	if err := w.watchHolders(ctx, conn, members); err != nil {
 		return err
 	}
 
 	outlined, err := readOutlines(ctx, conn, members)
 	if err != nil {
-		return r.wrapError("describe the tables", err)
+		return w.source.wrapError("describe the tables", err)
 	}
 
-	now := tableList{publication: publicationRecord{NameHash: hashText(r.config.Publication), OID: oid}, isKnown: true}
+	now := tableList{publication: publicationRecord{NameHash: hashText(w.source.config.Publication), OID: oid}, isKnown: true}
 	for i := range members {
 		now.tables = append(now.tables, members[i].record())
 	}
 
-	if r.tables.isKnown {
+	if w.tables.isKnown {
 		var absent []tableRecord
-		err := r.giveWay(ctx, conn, func(ctx context.Context) (err error) {
-			absent, err = r.compareTables(ctx, conn, members)
+		err := w.source.giveWay(ctx, conn, func(ctx context.Context) (err error) {
+			absent, err = w.compareTables(ctx, conn, members)
 			return err
 		})
 		if dial.Code(err) == dial.CodeUndefinedTable {
-			return r.describe("compare the tables", err) // dropped meanwhile, so a retry helps
+			return w.source.describe("compare the tables", err) // dropped meanwhile, so a retry helps
 		} else if err != nil {
-			return r.wrapError("compare the tables", err)
+			return w.source.wrapError("compare the tables", err)
 		}
 
 		now.tables = append(now.tables, absent...)
 	}
 
-	if r.firstOutlines == nil {
-		r.firstOutlines = r.outlines
+	if w.firstOutlines == nil {
+		w.firstOutlines = w.outlines
 	}
 
-	if !reflect.DeepEqual(outlined, r.outlines) {
-		r.outlines, r.next.Outlines = outlined, outlined.encode()
+	if !reflect.DeepEqual(outlined, w.outlines) {
+		w.outlines, w.next.Outlines = outlined, outlined.encode()
 	}
 
-	r.warnAboutMembers(members, len(now.tables))
-	r.tables, r.members, r.next.Tables = now, members, now.encode()
+	w.warnAboutMembers(members, len(now.tables))
+	w.tables, w.members, w.next.Tables = now, members, now.encode()
 	return nil
 }
 
 // warnAboutMembers says once for each run what is unusual about the publication.
-func (r *reader) warnAboutMembers(members []member, records int) {
-	isFirst := r.nextWatch.IsZero()
-	if bare := withoutIdentity(members); bare != "" && bare != withoutIdentity(r.members) {
-		r.claim.Log.Warn("the server refuses updates and deletes in tables without a replica identity (add a primary key)", "tables", bare)
+func (w *watcher) warnAboutMembers(members []member, records int) {
+	isFirst := w.nextWatch.IsZero()
+	if bare := withoutIdentity(members); bare != "" && bare != withoutIdentity(w.members) {
+		w.log.Warn("the server refuses updates and deletes in tables without a replica identity (add a primary key)", "tables", bare)
 	}
 
 	if len(members) == 0 && isFirst {
-		r.claim.Log.Warn(noTablesWarning, "publication", r.config.Publication)
+		w.log.Warn(noTablesWarning, "publication", w.source.config.Publication)
 	}
 
-	if records > maxStoredTables && len(r.tables.tables) <= maxStoredTables || isFirst && r.next.Outlines == "" {
-		r.claim.Log.Warn("the publication has so many tables that a gap is only noticed while the route runs (split the publication)",
+	if records > maxStoredTables && len(w.tables.tables) <= maxStoredTables || isFirst && w.next.Outlines == "" {
+		w.log.Warn("the publication has so many tables that a gap is only noticed while the route runs (split the publication)",
 			"tables", records, "limit", maxStoredTables)
 	}
 }
 
 // compareTables looks at each table that has changed. It returns the records of named tables that have
 // left the publication, since a table with such a name may come back.
-func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []member) (absent []tableRecord, err error) {
+func (w *watcher) compareTables(ctx context.Context, conn *pgx.Conn, members []member) (absent []tableRecord, err error) {
 	byName, byOID := map[int32]tableRecord{}, map[uint32]tableRecord{}
-	for _, known := range slices.Backward(r.tables.tables) { // published ones come first, and win
+	for _, known := range slices.Backward(w.tables.tables) { // published ones come first, and win
 		byName[known.NameHash], byOID[known.OID] = known, known
 	}
 
@@ -213,13 +231,13 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 		delete(byName, m.nameHash)
 		present[m.oid] = true
 		switch {
-		case r.isStillToCopy(m) && (!isKnown || known.NameHash == m.nameHash || r.next.backfill.Table == ""):
+		case w.isStillToCopy(m) && (!isKnown || known.NameHash == m.nameHash || w.next.backfill.Table == ""):
 		case hasNamesake && namesake.OID != m.oid && (namesake.IsPublished || namesake.IsNamed):
-			err = r.reportReplaced(m, namesake)
+			err = w.reportReplaced(m, namesake)
 		case isKnown:
-			err = r.compareTable(ctx, conn, m, known)
+			err = w.compareTable(ctx, conn, m, known)
 		case m.isPublished:
-			err = r.compareNewTable(ctx, conn, m)
+			err = w.compareNewTable(ctx, conn, m)
 		}
 
 		if err != nil {
@@ -228,13 +246,13 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 	}
 
 	var names []int32
-	for _, known := range r.tables.tables {
+	for _, known := range w.tables.tables {
 		if _, isAbsent := byName[known.NameHash]; !isAbsent {
 			continue
 		}
 
 		if known.IsPublished && !present[known.OID] {
-			if err := r.reportLeaving(known.OID); err != nil {
+			if err := w.reportLeaving(known.OID); err != nil {
 				return nil, err
 			}
 		}
@@ -252,7 +270,7 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 	namesakes, err := lookUpByName(ctx, conn, names)
 	for i := 0; err == nil && i < len(namesakes); i++ {
 		if known := byName[namesakes[i].nameHash]; known.OID != namesakes[i].oid {
-			err = r.reportReplaced(&namesakes[i], known)
+			err = w.reportReplaced(&namesakes[i], known)
 		}
 	}
 
@@ -261,47 +279,47 @@ func (r *reader) compareTables(ctx context.Context, conn *pgx.Conn, members []me
 
 // isStillToCopy reports whether the first copy has yet to reach a table. A partition may be copied
 // under the name of its parent.
-func (r *reader) isStillToCopy(m *member) bool {
-	state := r.next.backfill
+func (w *watcher) isStillToCopy(m *member) bool {
+	state := w.next.backfill
 	return state.IsCopying() && (state.Table == "" || !m.isPartition && min(m.name, cmp.Or(state.Names[m.oid], m.name)) > state.Table)
 }
 
 // compareTable compares a table with what it was.
-func (r *reader) compareTable(ctx context.Context, conn *pgx.Conn, m *member, known tableRecord) error {
+func (w *watcher) compareTable(ctx context.Context, conn *pgx.Conn, m *member, known tableRecord) error {
 	now := m.record()
-	hasPath := !r.tables.isOf(r.config.Publication) || slices.ContainsFunc(m.paths, func(path string) bool { return hashPath(path) == known.Path })
+	hasPath := !w.tables.isOf(w.source.config.Publication) || slices.ContainsFunc(m.paths, func(path string) bool { return hashPath(path) == known.Path })
 	switch {
 	case !m.isPublished:
 		if known.IsPublished {
-			return r.reportLeaving(m.oid)
+			return w.reportLeaving(m.oid)
 		}
 
 		return nil
-	case now.NameHash != known.NameHash && r.next.backfill.IsCopying() && r.next.backfill.Names[m.oid] == "":
-		return r.copyGap(fmt.Errorf("a table was renamed to %s while the first copy was interrupted: %w", m.name, connectors.ErrGap))
+	case now.NameHash != known.NameHash && w.next.backfill.IsCopying() && w.next.backfill.Names[m.oid] == "":
+		return w.source.copyGap(fmt.Errorf("a table was renamed to %s while the first copy was interrupted: %w", m.name, connectors.ErrGap))
 	case known.IsPublished && !hasPath && now.Definition != known.Definition:
-		return r.reportJoined(ctx, conn, m, "got another filter or other columns in the publication")
+		return w.reportJoined(ctx, conn, m, "got another filter or other columns in the publication")
 	case known.IsNamed && (!known.IsPublished || !hasPath):
-		return r.gap(fmt.Errorf("table %s was not in the publication for some time, so the server has not sent its changes: %w", m.name, connectors.ErrGap))
+		return w.source.gap(fmt.Errorf("table %s was not in the publication for some time, so the server has not sent its changes: %w", m.name, connectors.ErrGap))
 	case !known.IsPublished:
 		if found, err := m.mayHaveRow(ctx, conn, anyRow); err != nil || !found {
 			return err
 		}
 
-		return r.reportFact(cdc.Rewritten, m.name, "is no longer unlogged"+unsentRows)
+		return w.reportFact(cdc.Rewritten, m.name, "is no longer unlogged"+unsentRows)
 	case !hasPath:
-		if err := r.reportJoined(ctx, conn, m, "joined the publication again"); err != nil {
+		if err := w.reportJoined(ctx, conn, m, "joined the publication again"); err != nil {
 			return err
 		}
 
-		return r.reportFact(cdc.Suspected, m.name, "may have left the publication for some time, in which the server has sent no deletes")
+		return w.reportFact(cdc.Suspected, m.name, "may have left the publication for some time, in which the server has sent no deletes")
 	}
 
-	return r.compareRows(ctx, conn, m, now.File != known.File, now.Columns != known.Columns)
+	return w.compareRows(ctx, conn, m, now.File != known.File, now.Columns != known.Columns)
 }
 
 // reportJoined reports the rows that a table had before it was published in any way.
-func (r *reader) reportJoined(ctx context.Context, conn *pgx.Conn, m *member, event string) error {
+func (w *watcher) reportJoined(ctx context.Context, conn *pgx.Conn, m *member, event string) error {
 	if m.hasPartitions || slices.Contains(m.paths, "") {
 		return nil // it has no rows of its own, or has been published since its creation
 	}
@@ -312,18 +330,18 @@ func (r *reader) reportJoined(ctx context.Context, conn *pgx.Conn, m *member, ev
 		}
 	}
 
-	return r.reportFact(cdc.Rewritten, m.name, event+unsentRows)
+	return w.reportFact(cdc.Rewritten, m.name, event+unsentRows)
 }
 
-func (r *reader) reportReplaced(m *member, known tableRecord) error {
+func (w *watcher) reportReplaced(m *member, known tableRecord) error {
 	if !known.IsNamed {
-		return r.reportFact(cdc.Rewritten, m.name, "was replaced, and the server sends no deletes for the rows of the old one")
+		return w.reportFact(cdc.Rewritten, m.name, "was replaced, and the server sends no deletes for the rows of the old one")
 	}
 
 	err := fmt.Errorf("table %s was replaced, and the server sends no changes for the new one until it is in the publication: %w", m.name, connectors.ErrGap)
-	if m.isPublished || r.config.CreatePublication && len(r.config.PublicationTables) > 0 {
-		return r.gap(err)
+	if m.isPublished || w.source.config.CreatePublication && len(w.source.config.PublicationTables) > 0 {
+		return w.source.gap(err)
 	}
 
-	return r.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s. Then, %s", dial.Quote(r.config.Publication), m.name, remedy.ChangesLost(r.spec)))
+	return w.source.gapWithHint(err, fmt.Sprintf("run ALTER PUBLICATION %s ADD TABLE %s. Then, %s", dial.Quote(w.source.config.Publication), m.name, remedy.ChangesLost(w.source.spec)))
 }
