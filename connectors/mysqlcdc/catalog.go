@@ -16,12 +16,12 @@ import (
 // listTables returns our tables and views, in the order of the copy.
 func (s *server) listTables(ctx context.Context) (tables []capture.Listed, err error) {
 	for schema := range s.tables {
-		listed, err := s.List(ctx, binlog.Name{Schema: schema})
+		listed, err := s.conn.List(ctx, binlog.Name{Schema: schema})
 		if err != nil {
 			return nil, err
 		}
 
-		tables = append(tables, slices.DeleteFunc(listed, func(t capture.Listed) bool { return !s.isOurs(s.Fold(t.Name)) })...)
+		tables = append(tables, slices.DeleteFunc(listed, func(t capture.Listed) bool { return !s.isOurs(s.conn.Fold(t.Name)) })...)
 	}
 
 	slices.SortFunc(tables, func(a, b capture.Listed) int {
@@ -35,7 +35,7 @@ func (s *server) checkNames(listed []capture.Listed, known tableFilter) error {
 	for _, schema := range slices.Sorted(maps.Keys(s.tables)) {
 		for _, table := range slices.Sorted(maps.Keys(s.tables[schema])) {
 			name := binlog.Name{Schema: schema, Table: table}
-			i := slices.IndexFunc(listed, func(t capture.Listed) bool { return s.Fold(t.Name) == name })
+			i := slices.IndexFunc(listed, func(t capture.Listed) bool { return s.conn.Fold(t.Name) == name })
 			switch {
 			case known[schema][table]:
 			case i < 0:

@@ -43,7 +43,7 @@ func (r *reader) checkAdded(ctx context.Context, added []capture.Listed) error {
 		}
 
 		var hasRows bool
-		if err := r.DB.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+name+")").Scan(&hasRows); err != nil {
+		if err := r.conn.DB.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+name+")").Scan(&hasRows); err != nil {
 			return r.WrapError("read "+name, err)
 		}
 
@@ -59,11 +59,11 @@ func (r *reader) checkAdded(ctx context.Context, added []capture.Listed) error {
 func (s *server) describeCopied(ctx context.Context, table capture.Listed) (*capture.Table, error) {
 	// This also fails if the user may read only some columns. information_schema would hide the others.
 	name := capture.QuoteTable(table.Name)
-	if _, err := s.DB.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
+	if _, err := s.conn.DB.ExecContext(ctx, "SELECT * FROM "+name+" LIMIT 0"); err != nil {
 		return nil, s.WrapError("copy "+name, err)
 	}
 
-	present, err := s.ReadTable(ctx, table.Name)
+	present, err := s.conn.ReadTable(ctx, table.Name)
 	switch {
 	case err != nil:
 		return nil, err
@@ -114,7 +114,7 @@ func (r *reader) listAtView(ctx context.Context) (tables []capture.Listed, seen 
 
 	for err == nil {
 		before := tables
-		if seen, err = r.Present(ctx); err != nil {
+		if seen, err = r.conn.Present(ctx); err != nil {
 			break
 		}
 
@@ -153,7 +153,7 @@ func (r *reader) openCopier(ctx context.Context) error {
 	r.next.backfill = r.next.backfill.Resume(seen.String(), "")
 	shares := int64(max(r.config.Partitions, 1))
 	r.copier = &copier{
-		reader: r, session: r.NewSession(r.claim.Log), tables: tables, views: r.next.backfill.Views,
+		reader: r, session: r.conn.NewSession(r.claim.Log), tables: tables, views: r.next.backfill.Views,
 		throttle: relay.NewThrottle((int64(r.config.MaxRate) + shares - 1) / shares),
 	}
 	r.copier.resume()

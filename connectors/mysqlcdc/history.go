@@ -10,17 +10,17 @@ import (
 func (r *reader) checkHistory(ctx context.Context) (err error) {
 	r.tail.Close()
 	if !r.next.mark.IsZero() {
-		return r.CheckMark(ctx, r.next.mark)
+		return r.conn.CheckMark(ctx, r.next.mark)
 	}
 
 	delivered := r.next.history
 	if r.next.backfill != nil { // copied rows may be later than the position
-		if delivered, err = r.Present(ctx); err != nil {
+		if delivered, err = r.conn.Present(ctx); err != nil {
 			return err
 		}
 	}
 
-	r.next.mark, err = r.MarkOf(ctx, delivered)
+	r.next.mark, err = r.conn.MarkOf(ctx, delivered)
 	r.hasLearnedMark = !r.next.mark.IsZero()
 	return err
 }
@@ -28,7 +28,7 @@ func (r *reader) checkHistory(ctx context.Context) (err error) {
 // markCopied makes the mark cover the rows of the snapshots that have begun.
 func (r *reader) markCopied(ctx context.Context) (err error) {
 	if r.config.Consume != "snapshot" {
-		r.next.mark, err = r.tail.Latest(ctx, r.Server, r.next.mark)
+		r.next.mark, err = r.tail.Latest(ctx, r.conn, r.next.mark)
 	}
 
 	return err

@@ -85,6 +85,6 @@ func (s *server) compareValues(ctx context.Context, t copiedTable, column *captu
 	}
 
 	// Only the server knows the order of texts.
-	err = s.DB.QueryRowContext(ctx, fmt.Sprintf("SELECT (%[1]s > %[2]s) - (%[1]s < %[2]s)", left, right)).Scan(&order)
+	err = s.conn.DB.QueryRowContext(ctx, fmt.Sprintf("SELECT (%[1]s > %[2]s) - (%[1]s < %[2]s)", left, right)).Scan(&order)
 	return order, s.WrapError("compare a change with the copied rows", err)
 }

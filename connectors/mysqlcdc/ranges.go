@@ -26,9 +26,9 @@ func (s *source) Split(ctx context.Context) ([]connectors.Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
-	session := server.NewSession(slog.New(slog.DiscardHandler))
+	session := server.conn.NewSession(slog.New(slog.DiscardHandler))
 	defer session.Close()
 
 	candidates, err := server.splittableTables(ctx, session)

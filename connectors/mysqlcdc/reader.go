@@ -50,6 +50,11 @@ type reader struct {
 	typesAtTarget map[string]capture.ColumnTypes
 }
 
+var _ interface {
+	connectors.Reader
+	cdc.Feed
+} = (*reader)(nil)
+
 // transaction is the transaction whose changes are being received.
 type transaction struct {
 	isOpen  bool
@@ -83,7 +88,7 @@ func newReader(server *server, claim connectors.Claim, from position) *reader {
 func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 	isSnapshot := r.config.Consume == "snapshot"
 	if !isSnapshot {
-		if err := r.CheckSettings(); err != nil {
+		if err := r.conn.CheckSettings(); err != nil {
 			return err
 		}
 	}
@@ -94,7 +99,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 
 	switch {
 	case r.next.number == 0:
-		present, err := r.Present(ctx)
+		present, err := r.conn.Present(ctx)
 		if err != nil {
 			return err
 		}
@@ -104,13 +109,13 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 			r.next.backfill = &changes.Backfill{}
 		}
 	case !isSnapshot:
-		if err := r.CheckPosition(ctx, r.next.history); err != nil {
+		if err := r.conn.CheckPosition(ctx, r.next.history); err != nil {
 			return err
 		}
 	}
 
 	if isSnapshot || r.next.backfill.IsCopying() {
-		return r.CheckMark(ctx, r.next.mark)
+		return r.conn.CheckMark(ctx, r.next.mark)
 	}
 
 	return r.Follow(ctx)
@@ -120,7 +125,7 @@ func (r *reader) start(ctx context.Context, reads map[string][]string) error {
 // log will tell.
 func (r *reader) checkTables(ctx context.Context, reads map[string][]string) error {
 	known := parseFilter(reads)
-	if r.IgnoresCase {
+	if r.conn.IgnoresCase {
 		known = known.lower()
 	}
 
@@ -141,7 +146,7 @@ func (r *reader) checkTables(ctx context.Context, reads map[string][]string) err
 	}
 
 	listed = slices.DeleteFunc(listed, func(t capture.Listed) bool {
-		name := r.Fold(t.Name)
+		name := r.conn.Fold(t.Name)
 		return known.has([]byte(name.Schema), []byte(name.Table))
 	})
 	if reads != nil && r.config.Consume != "capture_new" {
@@ -172,16 +177,16 @@ func (r *reader) Follow(ctx context.Context) (err error) {
 		return err
 	}
 
-	if r.target, err = r.Present(ctx); err != nil {
+	if r.target, err = r.conn.Present(ctx); err != nil {
 		return err
 	}
 
 	r.confirmTypes()
-	if metadata := r.Settings["binlog_row_metadata"]; metadata != "FULL" {
+	if metadata := r.conn.Settings["binlog_row_metadata"]; metadata != "FULL" {
 		r.claim.Log.Warn("the binary log has no names of columns, so an ALTER TABLE may give older changes wrong ones (set binlog_row_metadata = FULL)", "binlog_row_metadata", metadata)
 	}
 
-	r.stream, err = r.OpenLog(ctx, r.serverID(r.claim), r.config.StatusInterval, r.next.history, r.isOurs)
+	r.stream, err = r.conn.OpenLog(ctx, r.serverID(r.claim), r.config.StatusInterval, r.next.history, r.isOurs)
 	return err
 }
 
@@ -400,5 +405,5 @@ func (r *reader) Close() error {
 		r.stream.Close()
 	}
 
-	return r.DB.Close()
+	return r.conn.DB.Close()
 }

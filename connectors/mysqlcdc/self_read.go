@@ -24,13 +24,13 @@ func (s *source) FindLoop(ctx context.Context, output loop.Output) (none loop.Fi
 	if err != nil {
 		return none, err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
 	if !server.tables.has([]byte(table.Name.Schema), []byte(table.Name.Table)) {
 		return none, nil
 	}
 
-	site, err := dial.Locator{DB: server.DB, IsMariaDB: server.IsMariaDB}.Locate(ctx)
+	site, err := dial.Locator{DB: server.conn.DB, IsMariaDB: server.conn.IsMariaDB}.Locate(ctx)
 	found := table.CapturedAt(site)
 	if err == nil && found.IsCertain && table.HasKey {
 		// The server doesn't log an update that changes nothing, so a route that copies other tables can come to rest.
@@ -46,7 +46,7 @@ func (s *server) capturesOnly(ctx context.Context, name db.Name) (isOnly bool, e
 		return len(s.tables) == 1 && len(named) == 1, nil
 	}
 
-	err = s.DB.QueryRowContext(ctx, "SELECT COUNT(*) = 0 FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?"+
+	err = s.conn.DB.QueryRowContext(ctx, "SELECT COUNT(*) = 0 FROM information_schema.tables WHERE table_schema = ? AND table_name <> ?"+
 		" AND table_type <> 'VIEW' AND LEFT(table_name, 4) <> 'mqb_'", name.Schema, name.Table).Scan(&isOnly)
 	return isOnly, err
 }

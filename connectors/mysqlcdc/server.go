@@ -11,15 +11,15 @@ import (
 
 func (s *server) checkVersion() error {
 	product, lowest, version := "MySQL", []int{5, 7}, []int{0, 0}
-	if s.IsMariaDB {
+	if s.conn.IsMariaDB {
 		product, lowest = "MariaDB", []int{10, 2}
 	}
 
-	if _, err := fmt.Sscanf(s.Settings["version"], "%d.%d", &version[0], &version[1]); err != nil || slices.Compare(version, lowest) >= 0 {
+	if _, err := fmt.Sscanf(s.conn.Settings["version"], "%d.%d", &version[0], &version[1]); err != nil || slices.Compare(version, lowest) >= 0 {
 		return nil
 	}
 
-	problem := fmt.Errorf("mysql_cdc needs %s %d.%d or later, and the server has version %s", product, lowest[0], lowest[1], s.Settings["version"])
+	problem := fmt.Errorf("mysql_cdc needs %s %d.%d or later, and the server has version %s", product, lowest[0], lowest[1], s.conn.Settings["version"])
 	return connectors.Permanent(s.Describe("check the server", problem), "upgrade the server")
 }
 
@@ -50,14 +50,14 @@ func (s *server) check(ctx context.Context) error {
 		return nil
 	}
 
-	if err := s.CheckSettings(); err != nil {
+	if err := s.conn.CheckSettings(); err != nil {
 		return err
 	}
 
-	present, err := s.Present(ctx)
+	present, err := s.conn.Present(ctx)
 	if err != nil {
 		return err
 	}
 
-	return s.ProbeLog(ctx, present)
+	return s.conn.ProbeLog(ctx, present)
 }

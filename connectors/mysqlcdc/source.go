@@ -150,7 +150,7 @@ func (s *source) Connect(ctx context.Context) error {
 		return err
 	}
 
-	return server.DB.Close()
+	return server.conn.DB.Close()
 }
 
 // Identify tells MySQL from MariaDB. GTIDs identify the data itself: all servers of a replication
@@ -165,10 +165,10 @@ func (s *source) Identify(ctx context.Context, partition connectors.Partition, r
 	if err != nil {
 		return "", err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
 	identity := "mysql"
-	if server.IsMariaDB {
+	if server.conn.IsMariaDB {
 		identity = "mariadb"
 	}
 
@@ -187,7 +187,7 @@ func (s *source) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
 	return server.check(ctx)
 }
@@ -238,9 +238,9 @@ func (s *source) Backlogs(ctx context.Context, from []connectors.Committed) ([]c
 	if err != nil {
 		return nil, err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
-	end, err := server.Present(ctx)
+	end, err := server.conn.Present(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +275,7 @@ func newReporter(spec *route.Spec) capture.Reporter {
 // server is a connection for statements.
 type server struct {
 	*source
-	*capture.Server
+	conn *capture.Server
 	// tables are those of source, in the spelling that the server compares.
 	tables tableFilter
 }
@@ -286,13 +286,13 @@ func (s *source) connect(ctx context.Context) (*server, error) {
 		return nil, err
 	}
 
-	server := &server{source: s, Server: connected, tables: s.tables}
-	if server.IgnoresCase {
+	server := &server{source: s, conn: connected, tables: s.tables}
+	if server.conn.IgnoresCase {
 		server.tables = s.tables.lower()
 	}
 
 	if err := server.checkVersion(); err != nil {
-		_ = server.DB.Close()
+		_ = server.conn.DB.Close()
 		return nil, err
 	}
 

@@ -118,7 +118,7 @@ func (r *reader) checkWrite(ctx context.Context, name binlog.Name) error {
 	isOurs := r.isOurs(name)
 	if isOurSchema && !isOurs { // a view may stand for one of our tables
 		var err error
-		if isOurs, err = r.IsView(ctx, name); err != nil {
+		if isOurs, err = r.conn.IsView(ctx, name); err != nil {
 			return err
 		}
 	}

@@ -74,7 +74,7 @@ func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*capture.T
 		return known, nil
 	}
 
-	present, err := r.ReadTable(ctx, name)
+	present, err := r.conn.ReadTable(ctx, name)
 	if err == nil {
 		r.catalog[name] = present
 	}
@@ -85,7 +85,7 @@ func (r *reader) presentTable(ctx context.Context, name binlog.Name) (*capture.T
 // describeLogged completes what the log says about a table. The log never has all of a column's type, so
 // that comes from the present table, unless the column was altered since.
 func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (*table, error) {
-	logged, err := r.ParseMap(ctx, mapped)
+	logged, err := r.conn.ParseMap(ctx, mapped)
 	if err != nil {
 		return nil, err
 	}
@@ -103,21 +103,21 @@ func (r *reader) describeLogged(ctx context.Context, mapped *capture.TableMap) (
 	if !logged.HasNames && !complete(&logged, present) {
 		return nil, connectors.Permanent(
 			r.Describe("read the binary log", fmt.Errorf("%s was altered or dropped since, or the user may not read all of it, and the log has no names of columns", name)),
-			r.Provider.SettingHint("binlog_row_metadata", "'FULL'")+". Then, "+r.GapHint)
+			r.conn.Provider.SettingHint("binlog_row_metadata", "'FULL'")+". Then, "+r.GapHint)
 	}
 
 	var sqlTypes []string
 	for i := range logged.Columns {
 		column := &logged.Columns[i]
 		if !logged.HasNames {
-			if column.Labels, _, err = r.ReadLabels(ctx, name, column); err != nil {
+			if column.Labels, _, err = r.conn.ReadLabels(ctx, name, column); err != nil {
 				return nil, err
 			}
 		}
 
 		at := present.Find(column.Name)
 		switch {
-		case r.IsHidden(logged.Columns[i:], present):
+		case r.conn.IsHidden(logged.Columns[i:], present):
 		case at >= 0 && column.Type != column.PlainType() && present.Columns[at].Scale > 0:
 			return nil, connectors.Permanent(
 				r.Describe("read the binary log", fmt.Errorf("column %s of %s has the format of MariaDB 5.3, whose size the log doesn't say", column.Name, name)),

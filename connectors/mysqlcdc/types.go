@@ -72,7 +72,7 @@ func (c *Config) watchesTypes() bool {
 func (r *reader) typesOf(tables []*capture.Table) map[string]capture.ColumnTypes {
 	types := map[string]capture.ColumnTypes{}
 	for _, table := range tables {
-		types[r.Fold(table.Name).String()] = table.Types()
+		types[r.conn.Fold(table.Name).String()] = table.Types()
 	}
 
 	return types
@@ -91,9 +91,9 @@ func (r *reader) readMissingTypes(ctx context.Context) error {
 	}
 
 	listed = slices.DeleteFunc(listed, func(t capture.Listed) bool {
-		return !t.HasRows() || r.next.types.tables[r.Fold(t.Name).String()] != nil
+		return !t.HasRows() || r.next.types.tables[r.conn.Fold(t.Name).String()] != nil
 	})
-	tables, err := r.ReadTables(ctx, lists.Map(listed, func(t capture.Listed) binlog.Name { return r.Fold(t.Name) }))
+	tables, err := r.conn.ReadTables(ctx, lists.Map(listed, func(t capture.Listed) binlog.Name { return r.conn.Fold(t.Name) }))
 	r.typesAtTarget = r.typesOf(tables)
 	return err
 }

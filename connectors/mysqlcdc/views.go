@@ -45,7 +45,7 @@ func (r *reader) skipCopied() error {
 
 	if r.views == nil {
 		for _, view := range state.Views {
-			seen, err := binlog.ParseHistory(strings.TrimPrefix(view.Snapshot, tableViewPrefix), r.IsMariaDB)
+			seen, err := binlog.ParseHistory(strings.TrimPrefix(view.Snapshot, tableViewPrefix), r.conn.IsMariaDB)
 			if err != nil {
 				return err
 			}
@@ -85,7 +85,7 @@ func (r *reader) findSeen(table binlog.Name) (after changes.RowKey, hasAny bool)
 }
 
 func (r *reader) beginsIn(view *changes.View, table string) bool {
-	return view.Table == table || r.IgnoresCase && strings.EqualFold(view.Table, table)
+	return view.Table == table || r.conn.IgnoresCase && strings.EqualFold(view.Table, table)
 }
 
 // wasCopiedLater reports whether the copy of a table began after the open transaction.
@@ -145,7 +145,7 @@ func (r *reader) isAfter(ctx context.Context, name binlog.Name, row *binlog.Row,
 		key[logged.Name] = string(row.SortValue(i))
 		at := present.Find(logged.Name)
 		if isSameKey = isSameKey && at >= 0 && present.Columns[at].IsKey; isSameKey && logged.Charset != nil && logged.Collation != 0 {
-			collation, _, err := r.Collation(ctx, logged.Collation)
+			collation, _, err := r.conn.Collation(ctx, logged.Collation)
 			if err != nil {
 				return false, err
 			}

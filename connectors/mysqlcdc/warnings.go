@@ -21,7 +21,7 @@ func (s *source) Warnings(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
 	listed, err := server.listTables(ctx)
 	if err != nil {
@@ -42,7 +42,7 @@ func (s *source) TableColumns(ctx context.Context, name string) (columns []strin
 	if err != nil {
 		return nil, err
 	}
-	defer server.DB.Close()
+	defer server.conn.DB.Close()
 
 	listed, err := server.listTables(ctx)
 	if err != nil {
@@ -54,7 +54,7 @@ func (s *source) TableColumns(ctx context.Context, name string) (columns []strin
 			continue
 		}
 
-		table, err := server.ReadTable(ctx, candidate.Name)
+		table, err := server.conn.ReadTable(ctx, candidate.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func (s *source) TableColumns(ctx context.Context, name string) (columns []strin
 }
 
 func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warnings []string, err error) {
-	if len(s.config.Tables) == 0 && s.HidesTables(ctx, s.dial.Database()) {
+	if len(s.config.Tables) == 0 && s.conn.HidesTables(ctx, s.dial.Database()) {
 		effect := "the copy leaves out"
 		if s.config.Consume == "capture_new" {
 			effect = "the check for unlogged cascades leaves out"
@@ -105,17 +105,17 @@ func (s *server) warnings(ctx context.Context, listed []capture.Listed) (warning
 
 // logWarnings returns what the options of the server keep out of the log, or delete from it.
 func (s *server) logWarnings(ctx context.Context) (warnings []string, err error) {
-	if short, err := s.CheckRetention(ctx); err != nil {
+	if short, err := s.conn.CheckRetention(ctx); err != nil {
 		return nil, err
 	} else if short != nil {
 		warnings = append(warnings, short.What+" ("+strings.TrimPrefix(short.Fix, "-- ")+")")
 	}
 
-	if s.Settings.OmitsReplicated() {
+	if s.conn.Settings.OmitsReplicated() {
 		warnings = append(warnings, "the server doesn't log what it gets from its primary (start it with log_slave_updates)")
 	}
 
-	filters, err := s.ReadFilters(ctx)
+	filters, err := s.conn.ReadFilters(ctx)
 	if filters.IsHidden {
 		warnings = append(warnings, capture.HiddenFilters+" (GRANT REPLICATION CLIENT ON *.* to the user)")
 	}
@@ -131,7 +131,7 @@ func (s *server) logWarnings(ctx context.Context) (warnings []string, err error)
 
 // tableWarnings returns what the log lacks for a table.
 func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warnings []string, err error) {
-	create, err := s.ShowCreate(ctx, table.Name)
+	create, err := s.conn.ShowCreate(ctx, table.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 		warn("can't be checked for unlogged cascades, since the user may not read all its columns (GRANT SELECT on the table)")
 	}
 
-	if !s.Settings.LogsCascades() && binlog.HasCascade(create) {
+	if !s.conn.Settings.LogsCascades() && binlog.HasCascade(create) {
 		warn("has a foreign key with CASCADE or SET NULL, and the server doesn't log the rows that it changes" +
 			" (use mqbctl sync, which applies them, or MySQL 9.6 or later with innodb_native_foreign_keys = OFF)")
 	}
@@ -154,13 +154,13 @@ func (s *server) tableWarnings(ctx context.Context, table capture.Listed) (warni
 		warn("has the engine " + table.Engine + ", so changes during the first copy may arrive twice (use InnoDB)")
 	}
 
-	if s.Settings["binlog_row_metadata"] == "FULL" || !strings.Contains(create, "?") {
+	if s.conn.Settings["binlog_row_metadata"] == "FULL" || !strings.Contains(create, "?") {
 		return warnings, nil
 	}
 
-	present, err := s.ReadTable(ctx, table.Name)
+	present, err := s.conn.ReadTable(ctx, table.Name)
 	for _, column := range present.Columns {
-		if _, isExact, err := s.ReadLabels(ctx, table.Name, &column.Column); err != nil {
+		if _, isExact, err := s.conn.ReadLabels(ctx, table.Name, &column.Column); err != nil {
 			return nil, err
 		} else if !isExact {
 			warn("has a ? in the labels of column " + column.Name + ", which is also how the server shows emoji (set binlog_row_metadata = FULL)")
