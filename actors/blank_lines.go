@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/connectors/format"
+	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
@@ -21,7 +21,7 @@ func needsBlankFilter(spec *route.Spec, branch *route.Endpoint, through []*route
 }
 
 func (blankFilter) Process(_ context.Context, batch *message.Batch) error {
-	batch.Keep(func(i int) bool { return !format.IsBlank(batch.Payload(i)) })
+	batch.Keep(func(i int) bool { return !jsontext.IsBlankLine(batch.Payload(i)) })
 	return nil
 }
 

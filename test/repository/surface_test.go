@@ -67,3 +67,17 @@ func TestThePackageLinksNoDrivers(t *testing.T) {
 		}
 	}
 }
+
+func TestThePackageLinksNoFileFormats(t *testing.T) {
+	t.Parallel()
+	imports, err := exec.Command("go", "list", "-deps", ".").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, format := range []string{"parquet", "avro"} {
+		if strings.Contains(string(imports), format) {
+			t.Errorf("a program that imports only mqb links %s", format)
+		}
+	}
+}
