@@ -31,7 +31,7 @@ var mirrorVariants = []mirrorVariant{{"mqb", false}, {"mqb with groups", true}}
 // warm, and is frozen while it isn't its turn. All copy the same backlog, each into its own topics.
 type clusterBench struct {
 	*work
-	*company.Company
+	company        *company.Company
 	servers        *program
 	source, target *harness.KafkaBroker
 	// codec compresses the topics of the source, and what the programs write. It may be "".
@@ -118,12 +118,12 @@ func (b *clusterBench) fillSource(ctx context.Context, topics int) (err error) {
 	// The target doesn't compact, so that its records can be counted.
 	b.source = harness.StartKafka(b.servers, harness.KafkaOptions{JVM: jvm, Properties: properties})
 	b.target = harness.StartKafka(b.servers, harness.KafkaOptions{JVM: jvm, Properties: map[string]string{"log.cleaner.backoff.ms": "86400000", "log.retention.ms": "-1"}})
-	if b.Company, err = company.Open(ctx, b.source.Addr, topics, 300*topics); err != nil {
+	if b.company, err = company.Open(ctx, b.source.Addr, topics, 300*topics); err != nil {
 		return err
 	}
 
 	// Later records go into the same segments as the last ones, which Kafka doesn't compact.
-	b.servers.Cleanup(b.Close)
+	b.servers.Cleanup(b.company.Close)
 	source := b.newCounter(b.source, "")
 	b.records, err = source.count(ctx)
 
@@ -133,7 +133,7 @@ func (b *clusterBench) fillSource(ctx context.Context, topics int) (err error) {
 
 func (b *clusterBench) newCounter(broker *harness.KafkaBroker, prefix string) *topicTarget {
 	counter := &topicTarget{admin: broker.Admin(b.servers), broker: broker.Addr, next: map[topicPartition]int64{}}
-	for _, topic := range b.Topics {
+	for _, topic := range b.company.Topics {
 		counter.topics = append(counter.topics, prefix+topic)
 	}
 
@@ -200,7 +200,7 @@ func (b *clusterBench) awaitStart(ctx context.Context, m *clusterMirror, began t
 // runRounds begins with a round that doesn't count. Another program is the first in each round.
 func (b *clusterBench) runRounds(ctx context.Context, mirrors []*clusterMirror) error {
 	for round := range *runs + 1 {
-		backlog, err := b.Write(ctx, *rows)
+		backlog, err := b.company.Write(ctx, *rows)
 		if err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (b *clusterBench) copyBacklog(ctx context.Context, m *clusterMirror, backlo
 // compareRates compares each program with the last one. It fails if that is MirrorMaker, and mqb misses its targets.
 func (b *clusterBench) compareRates(mirrors []*clusterMirror) (failed error) {
 	fmt.Printf("\n| %d topics, %d partitions, compression %s | start s | records/s | times as fast as the last | CPU s | brokers' CPU s | RssAnon MiB |\n|---|---|---|---|---|---|---|\n",
-		len(b.Topics), b.Partitions(), cmp.Or(b.codec, "none"))
+		len(b.company.Topics), b.company.Partitions(), cmp.Or(b.codec, "none"))
 	last := mirrors[len(mirrors)-1]
 	for _, m := range mirrors {
 		var factors []float64
@@ -268,7 +268,7 @@ func (b *clusterBench) compareRates(mirrors []*clusterMirror) (failed error) {
 }
 
 // lags are those of the groups. Each program has its own groups, at the same places.
-func (b *clusterBench) lags() []int { return []int{0, 1, 1000 * len(b.Topics)} }
+func (b *clusterBench) lags() []int { return []int{0, 1, 1000 * len(b.company.Topics)} }
 
 func (b *clusterBench) groupNames(prefix string) (names []string) {
 	for _, lag := range b.lags() {
@@ -292,7 +292,7 @@ func (b *clusterBench) commit(ctx context.Context, group string, places map[comp
 func (b *clusterBench) compareMoves(ctx context.Context, mirrors []*clusterMirror) error {
 	var stops []company.Stops
 	for _, lag := range b.lags() {
-		next, err := b.StopsWithLag(lag)
+		next, err := b.company.StopsWithLag(lag)
 		if err != nil {
 			return err
 		}
@@ -305,7 +305,7 @@ func (b *clusterBench) compareMoves(ctx context.Context, mirrors []*clusterMirro
 	for _, m := range slices.DeleteFunc(slices.Clone(mirrors), func(m *clusterMirror) bool { return m.handOver == nil }) {
 		names := b.groupNames(m.groups)
 		for i, name := range names {
-			if err := b.commit(ctx, name, b.Offsets(stops[i])); err != nil {
+			if err := b.commit(ctx, name, b.company.Offsets(stops[i])); err != nil {
 				return err
 			}
 		}
@@ -323,7 +323,7 @@ func (b *clusterBench) compareMoves(ctx context.Context, mirrors []*clusterMirro
 				return err
 			}
 
-			twice, missed := b.Mistakes(stops[i], read)
+			twice, missed := b.company.Mistakes(stops[i], read)
 			fmt.Printf("| %s | %d | %d | %d |\n", m.title, b.lags()[i], twice, missed)
 		}
 	}

@@ -68,7 +68,7 @@ listeners=http://127.0.0.1:%d
 
 func (b *clusterBench) startMirrorMaker(ctx context.Context, connect *kafkaConnect) (*clusterMirror, error) {
 	// It looks for new groups only every ten minutes.
-	starts := b.Offsets(nil)
+	starts := b.company.Offsets(nil)
 	for place := range starts {
 		starts[place] = 0
 	}
@@ -118,7 +118,7 @@ func (b *clusterBench) awaitTranslation(ctx context.Context, groups []string) er
 			offsets, err := admin.FetchOffsets(ctx, name)
 			before := total
 			offsets.Each(func(offset kadm.OffsetResponse) { total += offset.At })
-			if err != nil || total-before <= int64(b.Partitions()) {
+			if err != nil || total-before <= int64(b.company.Partitions()) {
 				return errors.Join(err, fmt.Errorf("the group %s hasn't moved", name))
 			}
 		}

@@ -34,7 +34,7 @@ func (w *work) measureVerify(ctx context.Context, topics int) error {
 	rates, peaks := make([][]float64, len(verifyMemories)), make([]float64, len(verifyMemories))
 	for round := 0; round <= *runs && err == nil; round++ {
 		var backlog int
-		if backlog, err = b.Write(ctx, *rows); err == nil {
+		if backlog, err = b.company.Write(ctx, *rows); err == nil {
 			b.records += backlog
 			err = b.copyBacklog(ctx, mirror, backlog, round)
 		}
@@ -75,7 +75,7 @@ func (b *clusterBench) verifyOnce(ctx context.Context, memoryMiB int) (sample, e
 
 	// Compacted topics count only their keys.
 	var report struct{ Partitions, Records int }
-	if err := json.Unmarshal(out.Bytes(), &report); err != nil || report.Partitions != b.Partitions() || report.Records < b.records/2 {
+	if err := json.Unmarshal(out.Bytes(), &report); err != nil || report.Partitions != b.company.Partitions() || report.Records < b.records/2 {
 		return cost, errors.Join(err, fmt.Errorf("verify has compared %+v of %d records", report, b.records))
 	}
 
