@@ -13,7 +13,7 @@ type TimesBehind = bottleneck.Times
 // Activity is what a partition has done since it came to this node.
 type Activity struct {
 	Route, Partition string
-	// Generation is that of the route on this node.
+	// Generation is the route's generation on this node.
 	Generation             uint64
 	Read, Written, Commits int64
 	// Writing is how long the output has had a call to answer.

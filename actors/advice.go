@@ -3,6 +3,7 @@ package actors
 import (
 	"errors"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
@@ -11,14 +12,14 @@ import (
 
 // addAdvice gives a way out to an error that stops a partition at its position. It completes a remedy.Advice of a connector,
 // and leaves any other hint alone. rt is nil if the run has failed before it had one.
-func (a *attempt) addAdvice(err error, rt *runtime) error {
+func (a *attempt) addAdvice(err error, rt *assembly.Runtime) error {
 	if err == nil || rt == nil {
 		return err
 	}
 
-	_, canSeek := connectors.As[connectors.Seeker](rt.source)
-	partition := remedy.Partition{Spec: rt.spec, ID: a.want.Partition.ID, CanSeek: canSeek}
-	if err = partition.Advise(err); fault.HasHint(err) || rt.spec.InputCapabilities().Direct {
+	_, canSeek := connectors.As[connectors.Seeker](rt.Source)
+	partition := remedy.Partition{Spec: rt.Spec, ID: a.want.Partition.ID, CanSeek: canSeek}
+	if err = partition.Advise(err); fault.HasHint(err) || rt.Spec.InputCapabilities().Direct {
 		return err
 	}
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors/aside"
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/letter"
@@ -31,7 +32,7 @@ func (a *attempt) asidePartition() aside.Partition {
 }
 
 // loadAside gives a run what operators want of it. It comes after the acquire, so no earlier run can still keep a letter.
-func (a *attempt) loadAside(ctx context.Context, rt *runtime, run *pipeline.Config, hasPromise bool) (err error) {
+func (a *attempt) loadAside(ctx context.Context, rt *assembly.Runtime, run *pipeline.Config, hasPromise bool) (err error) {
 	partition := a.asidePartition()
 	if a.aside, err = partition.Load(ctx); err != nil {
 		return cause.At(cause.Coordinator, fmt.Errorf("read which records are set aside: %w", err))
@@ -39,13 +40,13 @@ func (a *attempt) loadAside(ctx context.Context, rt *runtime, run *pipeline.Conf
 
 	state := aside.State{Question: a.aside.Question}
 	for _, order := range a.aside.Orders {
-		isOutdated := order.Generation != rt.key.generation
+		isOutdated := order.Generation != rt.Key.Generation
 		switch {
 		case !order.IsKept && (isOutdated || hasPromise): // the promised part may have the record
 			continue
 		case isOutdated && order.Part == 0 && !strings.HasPrefix(order.Entry, letter.EntryOutput+"/"):
 			order.Entry = letter.EntryRead // its step may be gone, and no output needs the record
-		case rt.asideObstacle(order.Entry) != "":
+		case asideObstacle(rt, order.Entry) != "":
 			continue
 		case !isOutdated:
 			order.PartDigest = 0 // the number is enough, and a step may change the part differently each time
@@ -57,21 +58,21 @@ func (a *attempt) loadAside(ctx context.Context, rt *runtime, run *pipeline.Conf
 	}
 
 	if state.Question != nil || state.Orders != nil {
-		run.Aside = pipeline.NewAside(run, partition, state, rt.deadLetters.entries)
+		run.Aside = pipeline.NewAside(run, partition, state, rt.DeadLetters.Entries)
 	}
 
 	return nil
 }
 
 // asideObstacle says why no message can be set aside at a step, or returns "".
-func (rt *runtime) asideObstacle(name string) string {
-	entry := rt.findEntry(name)
+func asideObstacle(rt *assembly.Runtime, name string) string {
+	entry := rt.FindEntry(name)
 	if entry == nil {
 		return ""
 	}
 
-	ahead := rt.from(entry).middlewares()
-	for _, m := range rt.middlewares() {
+	ahead := rt.From(entry).Middlewares()
+	for _, m := range rt.Middlewares() {
 		if c := m.Capabilities(); (c.Packs || c.Shape == route.ShapeHold) && !slices.Contains(ahead, m) {
 			return m.Type + " joins several records, and may join others in the next run"
 		}
@@ -81,7 +82,7 @@ func (rt *runtime) asideObstacle(name string) string {
 }
 
 // reportBlocker tells a waiting operator that a bad record has ended the run.
-func (a *attempt) reportBlocker(ctx context.Context, rt *runtime, stop error) {
+func (a *attempt) reportBlocker(ctx context.Context, rt *assembly.Runtime, stop error) {
 	if connectors.Classify(stop) != connectors.ClassData {
 		return
 	}
@@ -97,8 +98,8 @@ func (a *attempt) reportBlocker(ctx context.Context, rt *runtime, stop error) {
 
 	if a.aside.Question != nil {
 		blocker := cmp.Or(pipeline.BlockerOf(stop), &aside.Blocker{Obstacle: "the error is not that of a single record: " + shortError(stop)})
-		blocker.Partition, blocker.Order.Generation = a.want.Partition.ID, rt.key.generation
-		blocker.Obstacle = cmp.Or(blocker.Obstacle, rt.asideObstacle(blocker.Order.Entry))
+		blocker.Partition, blocker.Order.Generation = a.want.Partition.ID, rt.Key.Generation
+		blocker.Obstacle = cmp.Or(blocker.Obstacle, asideObstacle(rt, blocker.Order.Entry))
 		err = cmp.Or(a.asidePartition().Answer(ctx, a.aside.Question, blocker), err)
 	}
 

@@ -2,8 +2,6 @@ package actors
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,26 +12,21 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/actors/aside"
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/panics"
-	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/internal/hook"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/internal/rows/deleteguard"
-	"github.com/mqbridge/mqb/internal/rows/displaced"
 	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/route"
 )
-
-// partitioning is the version of the scheme that splits inputs into partitions. It is part
-// of the checkpoint key, so that a new scheme starts with new records.
-const partitioning = "1"
 
 // attempt is one try to run a partition under one epoch (invariant 6): acquire → claim →
 // open → run → release. It runs in its own goroutine and reports its end to the
@@ -292,29 +285,6 @@ func (a *attempt) waitForRelease(ctx context.Context) error {
 	}
 }
 
-// openLeg is an output that is being opened: it has a connection first, then a writer.
-type openLeg struct {
-	*legRuntime
-	prepared connectors.Prepared // nil once the writer owns the connection
-	claim    connectors.Claim
-	writer   connectors.Writer
-	removals *deleteguard.Output // see checkLoops
-	// rereads: other records may now be before its position, so it must not skip them.
-	rereads bool
-}
-
-func closeLegs(legs []*openLeg) {
-	for _, leg := range legs {
-		if leg.prepared != nil {
-			_ = leg.prepared.Close()
-		}
-
-		if leg.writer != nil {
-			_ = leg.writer.Close()
-		}
-	}
-}
-
 // claimAndRun claims the records, opens the connectors and runs the pipeline. opening ends
 // with ctx or, before the pipeline starts, when a drain begins.
 func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) (err error) {
@@ -351,7 +321,7 @@ func (a *attempt) claimAndRun(ctx, opening context.Context, out *outcome) (err e
 func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, started time.Time, out *outcome) (err error) {
 	rt, legs, claim := c.rt, c.legs, c.claim
 	a.view.setState(lease.StateOpening)
-	letters := rt.deadLetters.newLetters(claim)
+	letters := rt.DeadLetters.NewLetters(claim)
 	if letters != nil {
 		claim.Reject = letters.Reject
 	}
@@ -369,15 +339,15 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 		return cause.At(cause.Output, err)
 	}
 
-	hasPromise := slices.ContainsFunc(legs, func(leg *openLeg) bool { return len(leg.claim.Record.Intents) > 0 })
+	hasPromise := slices.ContainsFunc(legs, func(leg *assembly.OpenLeg) bool { return len(leg.Claim.Record.Intents) > 0 })
 	if c.finishOnly && !hasPromise || !c.until.IsZero() && claim.Record.Position.Compare(c.until) >= 0 {
 		err := cuts.Run()
 		out.promisesKept = err == nil
 		return cause.At(cause.Output, err)
 	}
 
-	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.store, FinishOnly: c.finishOnly, Until: c.until,
-		Varies: rt.varies, Stats: &a.view.stats, Drain: a.drain.Done(), DrainContext: a.drain}
+	run := pipeline.Config{Claim: claim, DeadLetters: letters, Store: rt.Store, FinishOnly: c.finishOnly, Until: c.until,
+		Varies: rt.Varies, Stats: &a.view.stats, Drain: a.drain.Done(), DrainContext: a.drain}
 	if err := a.loadAside(opening, rt, &run, hasPromise); err != nil {
 		return err
 	}
@@ -397,40 +367,40 @@ func (a *attempt) openAndRun(ctx, opening context.Context, c *claimedRun, starte
 
 // openRun adds the middlewares, the outputs and the reader to a run. After an error, the caller
 // still closes the legs.
-func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run *pipeline.Config, cuts *resume.CutQueue) (err error) {
-	if t, ok := a.node.cfg.Registry.Endpoint(rt.spec.Input.Type); ok {
-		source := t.Source(rt.spec.Input.Config)
+func (a *attempt) openRun(ctx context.Context, rt *assembly.Runtime, legs []*assembly.OpenLeg, run *pipeline.Config, cuts *resume.CutQueue) (err error) {
+	if t, ok := a.node.cfg.Registry.Endpoint(rt.Spec.Input.Type); ok {
+		source := t.Source(rt.Spec.Input.Config)
 		run.Unpositioned = source.Resume != route.ResumeAtPosition
 		run.Prompt = source.Resume == route.ResumeByRedelivery || source.Callers || source.Windowed
-		run.Trace = rt.beginTrace(&run.Claim, source)
+		run.Trace = rt.BeginTrace(&run.Claim, source)
 	}
 
-	if run.Middlewares, err = rt.openChains(ctx, run.Claim); err != nil {
+	if run.Middlewares, err = rt.OpenChains(ctx, run.Claim); err != nil {
 		return cause.At(cause.Step, err)
 	}
 
-	if !hasFixedWorkers(rt.spec) {
-		run.OpenWorker = rt.openWorker
+	if !hasFixedWorkers(rt.Spec) {
+		run.OpenWorker = rt.OpenWorker
 	}
 
-	if rt.output == nil {
-		run.Writer, run.WritePolicy, run.Traced = legs[0].writer, legs[0].writePolicy, legs[0].traced
-	} else if run.Output, err = a.openBranch(ctx, rt.output, legs, run.Claim); err != nil {
+	if rt.Output == nil {
+		run.Writer, run.WritePolicy, run.Traced = legs[0].Writer, legs[0].WritePolicy, legs[0].Traced
+	} else if run.Output, err = rt.Output.Open(ctx, legs, run.Claim, a.view.legStats); err != nil {
 		run.Output.Close()
-		closeChains(run.Middlewares)
+		assembly.CloseChains(run.Middlewares)
 		return err
 	}
 
-	if run.Reader, err = a.openReader(ctx, rt, run.Aside.ReaderClaim(withOwnCalls(run.Claim))); err != nil {
+	if run.Reader, err = a.openReader(ctx, rt, run.Aside.ReaderClaim(assembly.WithOwnCalls(run.Claim))); err != nil {
 		run.Output.Close()
-		closeChains(run.Middlewares)
+		assembly.CloseChains(run.Middlewares)
 		return cause.At(cause.Input, fmt.Errorf("open source: %w", err))
 	}
 
 	if err := cuts.Run(); err != nil {
 		_ = run.Reader.Close()
 		run.Output.Close()
-		closeChains(run.Middlewares)
+		assembly.CloseChains(run.Middlewares)
 		return cause.At(cause.Output, err)
 	}
 
@@ -442,49 +412,35 @@ func (a *attempt) openRun(ctx context.Context, rt *runtime, legs []*openLeg, run
 	return nil
 }
 
-// prepareLegs connects to the outputs. After an error it returns what was opened.
-func prepareLegs(ctx context.Context, rt *runtime, partition connectors.Partition) (legs []*openLeg, err error) {
-	for _, leg := range rt.legs {
-		prepared, err := leg.sink.Prepare(ctx, partition)
-		if err != nil {
-			return legs, leg.describeError(fmt.Errorf("prepare sink: %w", err))
-		}
-
-		legs = append(legs, &openLeg{legRuntime: leg, prepared: prepared})
-	}
-
-	return legs, nil
-}
-
 // openWriters opens the writers, and finishes parts that a previous owner created.
-func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) (err error) {
+func (a *attempt) openWriters(ctx context.Context, rt *assembly.Runtime, legs []*assembly.OpenLeg, claim *connectors.Claim) (err error) {
 	for _, leg := range legs {
-		if err := leg.openWriter(ctx, claim.Record.WasSet); err != nil {
-			return leg.describeError(fmt.Errorf("open sink: %w", err))
+		if err := leg.OpenWriter(ctx, claim.Record.WasSet); err != nil {
+			return leg.DescribeError(fmt.Errorf("open sink: %w", err))
 		}
 
-		leg.prepared = nil
-		if err := a.node.cfg.Registry.DeclaredOutput(leg.OutputLeg).Check(connectors.Opened{Writer: leg.writer}); err != nil {
-			return leg.describeError(err)
+		leg.Prepared = nil
+		if err := a.node.cfg.Registry.DeclaredOutput(leg.OutputLeg).Check(connectors.Opened{Writer: leg.Writer}); err != nil {
+			return leg.DescribeError(err)
 		}
 
-		if leg.Endpoint.SinkCapabilities().OnlyAnswers && !rt.spec.InputCapabilities().Callers {
+		if leg.Endpoint.SinkCapabilities().OnlyAnswers && !rt.Spec.InputCapabilities().Callers {
 			a.log.Warn("the output only answers queries, so it discards each record whose sender wants no reply", "output", leg.Name)
 		}
 
-		if leg.claim.Record, err = pipeline.Recover(ctx, leg.claim, leg.writer, leg.store); err != nil {
+		if leg.Claim.Record, err = pipeline.Recover(ctx, leg.Claim, leg.Writer, leg.Store); err != nil {
 			return fmt.Errorf("finish the part of the previous owner: %w", err)
 		}
 	}
 
-	if rt.output == nil {
-		claim.Record = legs[0].claim.Record
-		deleteguard.SetDisplaced(&claim.Removals, deleteguard.Displaced(legs[0].claim.Removals))
+	if rt.Output == nil {
+		claim.Record = legs[0].Claim.Record
+		deleteguard.SetDisplaced(&claim.Removals, deleteguard.Displaced(legs[0].Claim.Removals))
 	}
 
 	next := claim.Record
 	next.WasSet = false
-	if err := commitRecord(ctx, rt.store, claim, next); err != nil {
+	if err := assembly.CommitRecord(ctx, rt.Store, claim, next); err != nil {
 		return err
 	}
 
@@ -492,36 +448,8 @@ func (a *attempt) openWriters(ctx context.Context, rt *runtime, legs []*openLeg,
 	return nil
 }
 
-// openWriter opens the writer. With wasSet, it gives up a state that the output no longer matches.
-func (l *openLeg) openWriter(ctx context.Context, wasSet bool) (err error) {
-	l.claim.Removals.Output = l.removals
-	rows := displaced.Load(l.claim.Leg, l.claim.Record.Displaced)
-	rows.Advice = remedy.SwapInterrupted(l.claim.Spec)
-	deleteguard.SetDisplaced(&l.claim.Removals, rows)
-
-	l.writer, err = l.prepared.Open(ctx, l.claim)
-	if !wasSet || l.claim.Record.SinkState == nil || !errors.Is(err, checkpoint.ErrRegressed) {
-		return err
-	}
-
-	next := l.claim.Record
-	next.SinkState = nil
-	if err := commitRecord(ctx, l.store, &l.claim, next); err != nil {
-		return err
-	}
-
-	_ = l.prepared.Close()
-	if l.prepared, err = l.sink.Prepare(ctx, l.claim.Partition); err != nil {
-		l.prepared = nil
-		return err
-	}
-
-	l.writer, err = l.prepared.Open(ctx, l.claim)
-	return err
-}
-
 // runPipeline runs an opened partition and completes the outcome.
-func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Config, out *outcome) error {
+func (a *attempt) runPipeline(ctx context.Context, rt *assembly.Runtime, cfg pipeline.Config, out *outcome) error {
 	out.ran = true
 	began, progress := time.Now(), measureProgress(&cfg)
 	cfg.OnEnd = func(ended bool) {
@@ -536,7 +464,7 @@ func (a *attempt) runPipeline(ctx context.Context, rt *runtime, cfg pipeline.Con
 
 	err := pipeline.Run(ctx, cfg)
 	out.progressed = measureProgress(&cfg) > progress || time.Since(began) >= cfg.Claim.Spec.GiveUpAfter
-	if _, isSeparate := rt.store.(separateLog); err == nil || isSeparate {
+	if _, isSeparate := rt.Store.(separateLog); err == nil || isSeparate {
 		a.raiseClaimedMark(ctx, rt)
 	}
 
@@ -607,7 +535,7 @@ func (a *attempt) settleOwnership(out *outcome) {
 	case connectors.ClassFenced, connectors.ClassSuspect:
 		// Ask the coordinator whether this node still owns the partition (invariant 5). If it
 		// does, an operator fenced the run, or the coordinator was restored from an older
-		// backup. Then drop the key, raise the epoch counter to that of the store, and start
+		// backup. Then drop the key, raise the epoch counter to the store's epoch, and start
 		// again.
 		mine, err := cfg.Owners.Mine(ctx, *a.owned)
 		if err != nil || !mine {
@@ -664,9 +592,8 @@ func connectorPartition(p lease.Partition) connectors.Partition {
 	return c
 }
 
-// newRunID returns a random ID.
-func newRunID() string {
-	var b [8]byte
-	_, _ = rand.Read(b[:])
-	return hex.EncodeToString(b[:])
+// hasFixedWorkers reports whether the user has chosen the number of workers, with concurrency or the step parallel.
+func hasFixedWorkers(spec *route.Spec) bool {
+	return spec.SetsConcurrency() || slices.ContainsFunc(slices.Concat(spec.Input.Middlewares, spec.Output.Middlewares),
+		func(m route.Middleware) bool { return m.Capabilities().Workers > 0 })
 }

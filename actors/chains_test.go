@@ -64,7 +64,7 @@ func TestOnlyPureStepsWithoutAWrittenNumberGetMoreWorkers(t *testing.T) {
 				costlyType("contradicts", route.MiddlewareCapabilities{Pure: true, CallsOut: true}, opened),
 				costlyType("effects", route.MiddlewareCapabilities{}, new(atomic.Int32)),
 			})
-			b.node.runtimes.turns = sparecpu.NewTurns(func() int { return 2 })
+			b.node.runtimes.Turns = sparecpu.NewTurns(func() int { return 2 })
 
 			in := filepath.Join(b.dir, "in.txt")
 			if err := os.WriteFile(in, []byte(strings.Repeat("line\n", 100)), 0o600); err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/once"
 	"github.com/mqbridge/mqb/connectors"
@@ -17,8 +18,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// claimRecords claims the route's record, and those of the legs of a composed output.
-func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) error {
+// claimRecords claims the route's record, and the records of the legs of a composed output.
+func (a *attempt) claimRecords(ctx context.Context, rt *assembly.Runtime, legs []*assembly.OpenLeg, claim *connectors.Claim) error {
 	if err := a.moveRouteRecord(ctx, rt, *claim); err != nil {
 		return err
 	}
@@ -27,14 +28,14 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 		return a.loadRecordOf(ctx, rt, partition)
 	}
 	options := claimOptions{identify: func(ctx context.Context, recorded string) (string, error) {
-		identity, err := rt.source.Identify(ctx, claim.Partition, recorded)
+		identity, err := rt.Source.Identify(ctx, claim.Partition, recorded)
 		return identity, cause.At(cause.Input, err)
 	}}
-	if rt.output == nil {
-		options.session = legs[0].prepared.Session()
+	if rt.Output == nil {
+		options.session = legs[0].Prepared.Session()
 	}
 
-	if err := a.claimRecord(ctx, rt.store, claim, options); err != nil {
+	if err := a.claimRecord(ctx, rt.Store, claim, options); err != nil {
 		return err
 	}
 
@@ -44,7 +45,7 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 
 	a.view.stats.Stored(claim.Record)
 	a.view.setLegs(rt)
-	if rt.output != nil {
+	if rt.Output != nil {
 		return a.claimLegs(ctx, rt, legs, claim)
 	}
 
@@ -54,10 +55,10 @@ func (a *attempt) claimRecords(ctx context.Context, rt *runtime, legs []*openLeg
 		}
 	}
 
-	legs[0].claim = *claim
-	legs[0].claim.Leg = soleAlias(claim.Record.Legs)
+	legs[0].Claim = *claim
+	legs[0].Claim.Leg = soleAlias(claim.Record.Legs)
 	a.setInbox(rt, legs[0])
-	claim.InboxTTL = legs[0].claim.InboxTTL
+	claim.InboxTTL = legs[0].Claim.InboxTTL
 	return nil
 }
 
@@ -85,40 +86,40 @@ func (a *attempt) refreshLate(ctx context.Context, claim *connectors.Claim) erro
 
 // moveRouteRecord moves the route's record when a transactional output becomes one of several, or the
 // only one.
-func (a *attempt) moveRouteRecord(ctx context.Context, rt *runtime, claim connectors.Claim) error {
-	if len(rt.stores) < 2 {
+func (a *attempt) moveRouteRecord(ctx context.Context, rt *assembly.Runtime, claim connectors.Claim) error {
+	if len(rt.Stores) < 2 {
 		return nil
 	}
 
-	mark, err := a.readMark(ctx, rt.store, &claim)
-	if err != nil || mark == nil || mark.Store == rt.store.Identity() {
+	mark, err := a.readMark(ctx, rt.Store, &claim)
+	if err != nil || mark == nil || mark.Store == rt.Store.Identity() {
 		return err
 	}
 
-	from := resume.Holder(mark, rt.stores)
+	from := resume.Holder(mark, rt.Stores)
 	if from == nil {
 		return nil // the claim refuses it
 	}
 
-	moved, err := resume.MoveRecord(ctx, from, rt.store, *mark, a.newClaimRequest(&claim))
+	moved, err := resume.MoveRecord(ctx, from, rt.Store, *mark, a.newClaimRequest(&claim))
 	if err != nil {
 		return err
 	}
 
-	return a.writeMark(ctx, rt.store, claim.Leg, checkpoint.Record{Epoch: moved.Epoch, Version: moved.Version})
+	return a.writeMark(ctx, rt.Store, claim.Leg, checkpoint.Record{Epoch: moved.Epoch, Version: moved.Version})
 }
 
 // setInbox sets Claim.Inbox. Partitions share it, since a message may be delivered again
 // to another one.
-func (a *attempt) setInbox(rt *runtime, leg *openLeg) {
-	if !route.UsesInbox(rt.spec, leg.OutputLeg, a.node.cfg.Registry) {
+func (a *attempt) setInbox(rt *assembly.Runtime, leg *assembly.OpenLeg) {
+	if !route.UsesInbox(rt.Spec, leg.OutputLeg, a.node.cfg.Registry) {
 		return
 	}
 
-	leg.claim.Inbox, leg.claim.InboxTTL = a.route.UID+"/"+leg.claim.Leg, route.InboxTTL(rt.spec, a.node.cfg.Registry)
+	leg.Claim.Inbox, leg.Claim.InboxTTL = a.route.UID+"/"+leg.Claim.Leg, route.InboxTTL(rt.Spec, a.node.cfg.Registry)
 	// After a reset, messages that are read again must be written again. Keys of deduplication stay valid.
-	if a.route.Rewound && leg.claim.InboxTTL == 0 {
-		leg.claim.Inbox += "/" + a.route.Series
+	if a.route.Rewound && leg.Claim.InboxTTL == 0 {
+		leg.Claim.Inbox += "/" + a.route.Series
 	}
 }
 
@@ -148,7 +149,7 @@ func (a *attempt) newClaim(leg string, partition connectors.Partition, spec *rou
 func (a *attempt) recordKey(leg string) string { return a.recordKeyOf(a.want.Partition.ID, leg) }
 
 func (a *attempt) recordKeyOf(partition, leg string) string {
-	return checkpoint.Key{Cluster: a.node.cfg.ClusterName, RouteUID: a.route.UID, Partitioning: partitioning,
+	return checkpoint.Key{Cluster: a.node.cfg.ClusterName, RouteUID: a.route.UID, Partitioning: assembly.Partitioning,
 		Partition: partition, Leg: leg}.String()
 }
 
@@ -164,15 +165,15 @@ func loadCommitted(ctx context.Context, store checkpoint.Store, key string) (che
 
 // loadRecordOf implements connectors.Claim.RecordOf. If the route has changed since the last run of that
 // partition, its record may be in another store.
-func (a *attempt) loadRecordOf(ctx context.Context, rt *runtime, partition string) (checkpoint.Record, error) {
-	store := rt.store
-	if len(rt.stores) > 1 && a.route.Generation > 1 {
+func (a *attempt) loadRecordOf(ctx context.Context, rt *assembly.Runtime, partition string) (checkpoint.Record, error) {
+	store := rt.Store
+	if len(rt.Stores) > 1 && a.route.Generation > 1 {
 		mark, err := a.node.cfg.Owners.Claimed(ctx, a.route.UID, partition, connectors.LegOut)
 		if err != nil {
 			return checkpoint.Record{}, err
 		}
 
-		store = cmp.Or(resume.Holder(mark, rt.stores), store)
+		store = cmp.Or(resume.Holder(mark, rt.Stores), store)
 	}
 
 	record, err := loadCommitted(ctx, store, a.recordKeyOf(partition, connectors.LegOut))
@@ -265,10 +266,10 @@ type separateLog interface{ IsSeparateLog() }
 
 // raiseClaimedMark raises the mark to the version at the end of a run. A failure is
 // harmless, since the mark is a lower bound.
-func (a *attempt) raiseClaimedMark(ctx context.Context, rt *runtime) {
+func (a *attempt) raiseClaimedMark(ctx context.Context, rt *assembly.Runtime) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if err := a.writeMark(ctx, rt.store, connectors.LegOut, *a.view.stats.Record()); err != nil {
+	if err := a.writeMark(ctx, rt.Store, connectors.LegOut, *a.view.stats.Record()); err != nil {
 		a.log.Debug("claimed mark not raised", "error", err)
 	}
 }

@@ -10,12 +10,20 @@
 //
 // The package is part of mqb's engine. To run routes in a program, use the package mqb.
 //
+// The packages below it know no actors:
+//
+//   - pipeline moves the records of one run.
+//   - aside stores the bad records that an operator has set aside.
+//   - internal/assembly opens the connectors, steps and stores of a route.
+//   - internal/replay sends dead letters through the rest of their route.
+//   - internal/lag measures how far behind partitions are.
+//
 // # Supervision
 //
 // We don't use hollywood's supervision: its restart limit ends the process, and its Poison loses messages.
-// Instead, each actor has a life, which is a context within that of its parent. The parent of the top actor is the Node.
+// Instead, each actor has a life, which is a context within its parent's life. The parent of the top actor is the Node.
 //
-//  1. A panic in a message, or in a goroutine of the actor, ends its life and those of all actors below it.
+//  1. A panic in a message, or in a goroutine of the actor, ends its life and the lives of all actors below it.
 //     None of them gets another message.
 //  2. Their attempts drain as in a hand-off, with the same deadlines. Each partition then deletes its owner key.
 //     It asks the coordinator for that key, because its own state may be wrong.
@@ -67,7 +75,7 @@
 //
 // Legs that change the same table take turns: one gets a message only when all earlier ones are durable in the
 // others. A lookup or a random filter may leave a record out and accept it after a crash. So the legs of a
-// switch after it commit the end of a turn before it begins. Those of a fanout don't, and may write that record
+// switch after it commit the end of a turn before it begins. The legs of a fanout don't, and may write that record
 // late.
 //
 // If a leg fails, the whole run fails, since a queue can't repeat a message for one output only.
@@ -85,15 +93,4 @@
 //
 // A single transactional output keeps the route's record itself, and several outputs share one in the route's
 // store. The first run after such a change claims the old record, copies it, and then moves the claimed mark.
-//
-// # Replays
-//
-// A replay of dead letters is a run without a lease. It works in rounds, with a record that belongs to the dlq:
-//
-//  1. Claim the record with the next epoch, which fences any other replay.
-//  2. Read the letters, and commit their keys as the plan. They are then a source with positions.
-//  3. Run them with the usual committers. Each refusal gets a verdict, and becomes a new letter.
-//  4. Remove the letters from the dlq, then clear the plan.
-//
-// A claim that finds a plan finishes it first, so another selection can't repeat a letter.
 package actors

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/cause"
@@ -20,11 +21,11 @@ import (
 // claimedRun is a partition whose records are claimed, with the generation of the route that runs
 // it. That is an older one while it has work left that no other can do.
 type claimedRun struct {
-	rt      *runtime
+	rt      *assembly.Runtime
 	release func()
-	legs    []*openLeg
+	legs    []*assembly.OpenLeg
 	claim   connectors.Claim
-	// finishOnly and until are those of pipeline.Config.
+	// finishOnly and until become the fields of pipeline.Config.
 	finishOnly bool
 	until      message.Position
 	// releaseStore releases the runtime whose store has the record, if that isn't rt.
@@ -37,7 +38,7 @@ type claimedRun struct {
 
 // closeOutputs releases everything but the claim.
 func (c *claimedRun) closeOutputs() {
-	closeLegs(c.legs)
+	assembly.CloseLegs(c.legs)
 	if c.release != nil {
 		c.release()
 	}
@@ -46,7 +47,7 @@ func (c *claimedRun) closeOutputs() {
 }
 
 func (c *claimedRun) close() {
-	closeLegs(c.legs)
+	assembly.CloseLegs(c.legs)
 	c.legs = nil
 	patience, end := context.WithCancel(context.Background())
 	end() // a retry or a hand-off may already wait
@@ -72,12 +73,12 @@ const (
 func (c *claimedRun) noteSessions() {
 	c.shared = map[string]resume.SharedSession{}
 	for _, leg := range c.legs {
-		key := leg.claim.Key
-		if c.rt.output == nil {
+		key := leg.Claim.Key
+		if c.rt.Output == nil {
 			key = c.claim.Key
 		}
 
-		if session, ok := leg.prepared.(resume.SharedSession); ok && key != "" {
+		if session, ok := leg.Prepared.(resume.SharedSession); ok && key != "" {
 			c.shared[key] = session
 		}
 	}
@@ -143,17 +144,17 @@ func (a *attempt) claimGeneration(ctx context.Context, c *claimedRun) error {
 func (a *attempt) connect(ctx context.Context, c *claimedRun, generation uint64, spec *route.Spec) (err error) {
 	defer func() { a.couldNotConnect = err != nil && generation == a.route.Generation }()
 
-	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, spec); err != nil {
+	if c.rt, c.release, err = a.node.runtimes.Acquire(ctx, a.route.UID, generation, spec); err != nil {
 		return err
 	}
 
-	a.view.setGuarantee(string(c.rt.inference.Guarantee))
+	a.view.setGuarantee(string(c.rt.Inference.Guarantee))
 	a.view.setWhomToAsk(c.rt)
-	if c.legs, err = prepareLegs(ctx, c.rt, connectorPartition(a.want.Partition)); err != nil {
+	if c.legs, err = assembly.PrepareLegs(ctx, c.rt, connectorPartition(a.want.Partition)); err != nil {
 		return cause.At(cause.Output, err)
 	}
 
-	if source, ok := connectors.As[connectors.Connector](c.rt.source); ok {
+	if source, ok := connectors.As[connectors.Connector](c.rt.Source); ok {
 		if err := source.Connect(ctx); err != nil {
 			return cause.At(cause.Input, fmt.Errorf("connect source: %w", err))
 		}
@@ -168,21 +169,21 @@ func (a *attempt) claimFor(ctx context.Context, c *claimedRun, generation uint64
 		return err
 	}
 
-	if err := a.node.cfg.Registry.CheckLoad(ctx, spec, c.rt.source); err != nil {
+	if err := a.node.cfg.Registry.CheckLoad(ctx, spec, c.rt.Source); err != nil {
 		return cause.At(cause.Input, err)
 	}
 
-	removals, err := c.rt.checkLoops(ctx, c.legs, generation != a.route.Generation, a.log)
+	removals, err := c.rt.CheckLoops(ctx, c.legs, generation != a.route.Generation, a.log)
 	if err != nil {
 		return cause.At(cause.Output, err)
 	}
 
 	c.claim = a.newClaim(connectors.LegOut, connectorPartition(a.want.Partition), spec)
-	c.claim.Rounded = c.rt.newRoundingReport(&a.view.rounded, c.claim.Log)
+	c.claim.Rounded = c.rt.NewRoundingReport(&a.view.rounded, c.claim.Log)
 	removals.Derived = &a.view.removals
 	c.claim.Generation, c.claim.Removals = generation, removals
 	defer c.noteSessions()
-	return cause.At(c.rt.storeSide(), a.claimRecords(ctx, c.rt, c.legs, &c.claim))
+	return cause.At(c.rt.StoreSide(), a.claimRecords(ctx, c.rt, c.legs, &c.claim))
 }
 
 // finishOlderPromise changes the run to an older generation, if that has promised a part.
@@ -198,13 +199,13 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 	}
 
 	current, claimed := c.rt, c.legs
-	usesOutputStore := current.output == nil && len(current.stores) > 1
+	usesOutputStore := current.Output == nil && len(current.Stores) > 1
 	if usesOutputStore {
 		c.releaseStore, c.release = c.release, nil
 	}
 
 	c.closeOutputs()
-	if c.rt, c.release, err = a.node.runtimes.acquire(ctx, a.route.UID, generation, old); err != nil {
+	if c.rt, c.release, err = a.node.runtimes.Acquire(ctx, a.route.UID, generation, old); err != nil {
 		return err
 	}
 
@@ -216,8 +217,8 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 		return fault.StrandedPromise(fmt.Errorf("generation %d promised part %s, but the route no longer has its output", generation, part))
 	}
 
-	if usesOutputStore && c.rt.output == nil {
-		c.commitTo(current.store)
+	if usesOutputStore && c.rt.Output == nil {
+		c.commitTo(current.Store)
 	}
 
 	c.claim.Spec, c.finishOnly, c.until = old, true, message.Position{}
@@ -227,32 +228,32 @@ func (a *attempt) finishOlderPromise(ctx context.Context, c *claimedRun) (err er
 // commitTo makes the run of a single output use another store. The record with an older promise may have
 // moved to the database of the current output. Other partitions share the runtime, so it is copied.
 func (c *claimedRun) commitTo(store checkpoint.Store) {
-	rt, leg := *c.rt, *c.legs[0].legRuntime
-	rt.store, leg.store = store, store
-	c.rt, c.legs[0].legRuntime = &rt, &leg
+	rt, leg := *c.rt, *c.legs[0].Leg
+	rt.Store, leg.Store = store, store
+	c.rt, c.legs[0].Leg = &rt, &leg
 }
 
 // resumeLegs connects to the outputs of an older generation that have promised a part, with
 // the claims of the current one.
-func resumeLegs(ctx context.Context, rt *runtime, claimed []*openLeg, partition connectors.Partition) (legs []*openLeg, err error) {
-	opened, err := prepareLegs(ctx, rt, partition)
+func resumeLegs(ctx context.Context, rt *assembly.Runtime, claimed []*assembly.OpenLeg, partition connectors.Partition) (legs []*assembly.OpenLeg, err error) {
+	opened, err := assembly.PrepareLegs(ctx, rt, partition)
 	for _, leg := range opened {
-		at := slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.Same(leg.Endpoint) })
+		at := slices.IndexFunc(claimed, func(current *assembly.OpenLeg) bool { return current.Endpoint.Same(leg.Endpoint) })
 		if target := leg.Endpoint.TargetFingerprint(); at < 0 {
-			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Endpoint.TargetFingerprint() == target })
+			at = slices.IndexFunc(claimed, func(current *assembly.OpenLeg) bool { return current.Endpoint.TargetFingerprint() == target })
 		}
 
 		if at < 0 {
-			at = slices.IndexFunc(claimed, func(current *openLeg) bool { return current.Name == leg.Name })
+			at = slices.IndexFunc(claimed, func(current *assembly.OpenLeg) bool { return current.Name == leg.Name })
 		}
 
-		if at < 0 || len(claimed[at].claim.Record.Intents) == 0 {
-			_ = leg.prepared.Close()
+		if at < 0 || len(claimed[at].Claim.Record.Intents) == 0 {
+			_ = leg.Prepared.Close()
 			continue
 		}
 
-		leg.claim, leg.removals = claimed[at].claim, claimed[at].removals
-		leg.claim.Spec = rt.spec
+		leg.Claim, leg.Removals = claimed[at].Claim, claimed[at].Removals
+		leg.Claim.Spec = rt.Spec
 		legs = append(legs, leg)
 	}
 
@@ -260,9 +261,9 @@ func resumeLegs(ctx context.Context, rt *runtime, claimed []*openLeg, partition 
 }
 
 // olderPromise returns a part that an older generation promised, and that generation.
-func olderPromise(legs []*openLeg, generation uint64) (uint64, string) {
+func olderPromise(legs []*assembly.OpenLeg, generation uint64) (uint64, string) {
 	for _, leg := range legs {
-		if record := leg.claim.Record; len(record.Intents) > 0 && record.Intents[0].Generation != generation {
+		if record := leg.Claim.Record; len(record.Intents) > 0 && record.Intents[0].Generation != generation {
 			return record.Intents[0].Generation, record.Intents[0].Name
 		}
 	}

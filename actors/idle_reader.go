@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/flow/idle"
 	"github.com/mqbridge/mqb/message"
@@ -43,14 +44,14 @@ type idleState struct {
 }
 
 // openReader opens the input. It watches the reader if the partition may sleep.
-func (a *attempt) openReader(ctx context.Context, rt *runtime, claim connectors.Claim) (connectors.Reader, error) {
+func (a *attempt) openReader(ctx context.Context, rt *assembly.Runtime, claim connectors.Claim) (connectors.Reader, error) {
 	watch := &idleReader{partition: claim.Partition, hasEnded: claim.Resumed, end: claim.Record.Position}
-	if source, ok := connectors.As[idle.Source[connectors.Partition]](rt.source); ok {
+	if source, ok := connectors.As[idle.Source[connectors.Partition]](rt.Source); ok {
 		watch.source = source
 		watch.stamp = watch.takeStamp() // the reader may look at the input when it is opened
 	}
 
-	reader, err := a.node.cfg.Registry.OpenReader(ctx, rt.spec, rt.source, claim)
+	reader, err := a.node.cfg.Registry.OpenReader(ctx, rt.Spec, rt.Source, claim)
 	if err != nil || watch.source == nil {
 		return reader, err
 	}

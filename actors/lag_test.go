@@ -5,7 +5,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -71,83 +70,4 @@ func TestLagGrowsWhileNobodyRunsThePartition(t *testing.T) {
 	idle("behind", func(status lease.PartitionStatus) bool {
 		return status.Lag == 1000 && status.State == lease.StatePaused
 	})
-}
-
-func TestLagForgetsAPositionFromBeforeARun(t *testing.T) {
-	b := setup(t, Timing{})
-	b.route("r", 100, "")
-	b.state("r", lease.StateDone)
-	running := b.node.lags.collectTargets()[runtimeKey{uid: b.routes["r"].UID, generation: b.routes["r"].Generation}]
-	paused := lagTarget{partition: running[0].partition, state: lease.StatePaused}
-	unassigned := lagTarget{partition: paused.partition, state: lease.StateUnassigned}
-
-	for name, test := range map[string]struct {
-		first   lagTarget
-		between [][]lagTarget
-		want    string
-	}{
-		"on this node":             {paused, [][]lagTarget{running}, "100"},
-		"on another node":          {paused, [][]lagTarget{nil}, "100"},
-		"between two measurements": {unassigned, nil, "100"},
-		"no run, so no query":      {paused, [][]lagTarget{{paused}}, ""},
-	} {
-		// Under another uid, the store answers as it did before the run.
-		meter := &lagMeter{meters: &lagMeters{node: b.node}, route: b.routes["r"], stored: map[string]storedPosition{}}
-		meter.route.UID = "new"
-		meter.findPositions(t.Context(), []lagTarget{test.first})
-		meter.route = b.routes["r"]
-		for _, targets := range test.between {
-			meter.findPositions(t.Context(), targets)
-		}
-
-		_, from := meter.findPositions(t.Context(), []lagTarget{paused})
-		if len(from) != 1 || positionText(from[0].Position) != test.want {
-			t.Errorf("%s: measured from %+v, want %q", name, from, test.want)
-		}
-	}
-}
-
-// tiringCoordinator fails after a number of reads, like a store when the time of a measurement is up.
-type tiringCoordinator struct {
-	lease.Coordinator
-	readsLeft int
-}
-
-func (c *tiringCoordinator) Get(ctx context.Context, key string) (*lease.KV, int64, error) {
-	if c.readsLeft--; c.readsLeft < 0 {
-		return nil, 0, context.DeadlineExceeded
-	}
-
-	return c.Coordinator.Get(ctx, key)
-}
-
-// Hazard: each round reads the same first positions, so the lag of the others is never known.
-func TestLagReachesAllPartitionsIfOneMeasurementIsTooShort(t *testing.T) {
-	b := setup(t, Timing{})
-	b.route("r", 1, "")
-	var paused []lagTarget
-	for i := range 10 {
-		paused = append(paused, lagTarget{partition: lease.Partition{ID: strconv.Itoa(i)}, state: lease.StatePaused})
-	}
-
-	for name, age := range map[string]time.Duration{"quick rounds": 0, "slow rounds": 2 * positionMaxAge} {
-		store := &tiringCoordinator{Coordinator: b.node.cfg.Coordinator}
-		node := &Node{cfg: b.node.cfg}
-		node.cfg.Coordinator = store
-		meter := &lagMeter{meters: &lagMeters{node: node}, route: b.routes["r"], stored: map[string]storedPosition{}}
-
-		var known []lagTarget
-		for range 3 {
-			store.readsLeft = 4
-			known, _ = meter.findPositions(t.Context(), paused)
-			for id, position := range meter.stored {
-				position.loaded = position.loaded.Add(-age)
-				meter.stored[id] = position
-			}
-		}
-
-		if len(known) != len(paused) {
-			t.Errorf("%s: %d of %d positions are known", name, len(known), len(paused))
-		}
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/message"
@@ -58,8 +59,8 @@ func assignRecords(current, stored []checkpoint.Leg, isOther, replaces func(i in
 
 // mayReplace reports whether the leg and a stored one have the same type and no name. Only their
 // settings tell them apart.
-func (l *openLeg) mayReplace(old checkpoint.Leg) bool {
-	return l.Endpoint.Name == "" && !old.Removed && strings.HasSuffix(old.Name, l.Endpoint.Type+"-"+old.Endpoint)
+func mayReplace(leg *assembly.OpenLeg, old checkpoint.Leg) bool {
+	return leg.Endpoint.Name == "" && !old.Removed && strings.HasSuffix(old.Name, leg.Endpoint.Type+"-"+old.Endpoint)
 }
 
 // assignAliases lets the legs keep the ids of their messages and their inboxes. formerOutput is the
@@ -126,10 +127,10 @@ func inputChanged(previous, current checkpoint.Leg) bool {
 	return previous.Input != "" && previous.Input != current.Input
 }
 
-// legChange compares the legs of a route with those of its previous run. legs, current and previous
+// legChange compares the legs of a route with the legs of its previous run. legs, current and previous
 // have the same order.
 type legChange struct {
-	legs                       []*openLeg
+	legs                       []*assembly.OpenLeg
 	current, previous, removed []checkpoint.Leg
 	records                    legRecords
 	// start is the position of the slowest leg.
@@ -143,16 +144,16 @@ func (c *legChange) check(generation uint64) error {
 	until := c.start
 	for i, leg := range c.legs {
 		if c.isAhead(i) && inputChanged(c.previous[i], c.current[i]) {
-			return leg.describeError(connectors.Permanent(errors.New("the input changed while this output is ahead of another one, so it might skip records"), "restore the previous input"+untilCaughtUp))
+			return leg.DescribeError(connectors.Permanent(errors.New("the input changed while this output is ahead of another one, so it might skip records"), "restore the previous input"+untilCaughtUp))
 		}
 
 		// The output that it replaces may be gone, so the previous generation can't help.
 		if err := c.checkReplacing(i); err != nil {
-			return leg.describeError(err)
+			return leg.DescribeError(err)
 		}
 
 		if err := cmp.Or(c.checkConditions(i), c.checkPromise(i)); err != nil && first == nil {
-			first = leg.describeError(err)
+			first = leg.DescribeError(err)
 		}
 	}
 
@@ -168,14 +169,14 @@ func (c *legChange) check(generation uint64) error {
 }
 
 func (c *legChange) isAhead(i int) bool {
-	return !c.legs[i].rereads && c.legs[i].claim.Record.PromisedEnd().Compare(c.start) > 0
+	return !c.legs[i].Rereads && c.legs[i].Claim.Record.PromisedEnd().Compare(c.start) > 0
 }
 
 // checkConditions refuses new conditions for a leg that is ahead. It would skip the records that it
 // gains, and another leg would repeat those that it loses.
 func (c *legChange) checkConditions(i int) error {
 	previous, current := c.previous[i], c.current[i]
-	lostChoices := previous.Removed && len(c.legs[i].choiceKeys) > 0
+	lostChoices := previous.Removed && len(c.legs[i].ChoiceKeys) > 0
 	// The first release may have had other conditions for the same route.
 	loses := previous.Generation > 0 && !containsAll(previous.Conditions, current.Conditions) && c.hasTaker()
 	if c.isAhead(i) && (c.gains(i) || loses || lostChoices) {
@@ -209,7 +210,7 @@ func containsAll(conditions, wanted []string) bool {
 // one is ahead, its records would be written twice.
 func (c *legChange) checkReplacing(i int) error {
 	for _, old := range c.removed {
-		if c.previous[i].Record == "" && c.legs[i].mayReplace(old) && c.records[old.Record].PromisedEnd().Compare(c.start) > 0 {
+		if c.previous[i].Record == "" && mayReplace(c.legs[i], old) && c.records[old.Record].PromisedEnd().Compare(c.start) > 0 {
 			return connectors.Permanent(errors.New("it replaces an output that is ahead of another one, so it might write records twice"),
 				"set name: "+c.legs[i].Endpoint.Type+"-"+old.Endpoint+" to resume after that output, or another name to start with the slowest one")
 		}
@@ -221,7 +222,7 @@ func (c *legChange) checkReplacing(i int) error {
 // checkPromise refuses a leg that returns while the route is inside its promised part. The part can't be
 // made again without its first records, but a former owner may still publish it.
 func (c *legChange) checkPromise(i int) error {
-	record := c.legs[i].claim.Record
+	record := c.legs[i].Claim.Record
 	if !c.previous[i].Removed || !isInsidePromise(record, c.start) {
 		return nil
 	}

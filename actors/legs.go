@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/resume"
 	"github.com/mqbridge/mqb/message"
@@ -25,7 +24,7 @@ type legRecords map[string]checkpoint.Record
 
 // claimLegs claims the records of a composed output. Reading, and each new leg, starts where the
 // slowest leg of the previous run stopped. That choice is committed before anything is read.
-func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, claim *connectors.Claim) error {
+func (a *attempt) claimLegs(ctx context.Context, rt *assembly.Runtime, legs []*assembly.OpenLeg, claim *connectors.Claim) error {
 	if err := checkPartsFinished(claim.Record); err != nil {
 		return err
 	}
@@ -37,14 +36,14 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	}
 
 	// With the inbox of an output that had other conditions, a leg would skip messages that only it should get.
-	source := a.sourceCapabilities(rt.spec)
+	source := a.sourceCapabilities(rt.Spec)
 	isQueue := source.Resume == route.ResumeByRedelivery
 	isOther := func(i int, old checkpoint.Leg) bool {
 		return isQueue && legs[i].Endpoint.Name == "" && old.Generation > 0 && !slices.Equal(current[i].Conditions, old.Conditions)
 	}
 
 	previous, removed := assignRecords(current, stored, isOther, func(i int, old checkpoint.Leg) bool {
-		return isQueue && legs[i].mayReplace(old) && a.absorbsRepeats(legs[i])
+		return isQueue && mayReplace(legs[i], old) && a.absorbsRepeats(legs[i])
 	})
 	assignAliases(current, previous, stored, a.route.FormerOutput)
 	for i, leg := range legs {
@@ -54,14 +53,14 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 			current[i].FirstEpoch = claim.Epoch
 		}
 
-		leg.claim = withOwnCalls(*claim)
-		leg.claim.Leg, leg.claim.Key = current[i].Record, a.recordKey(current[i].Record)
-		if err := a.claimRecord(ctx, leg.store, &leg.claim, claimOptions{session: leg.prepared.Session(), isNew: isNew}); err != nil {
-			return leg.describeError(err)
+		leg.Claim = assembly.WithOwnCalls(*claim)
+		leg.Claim.Leg, leg.Claim.Key = current[i].Record, a.recordKey(current[i].Record)
+		if err := a.claimRecord(ctx, leg.Store, &leg.Claim, claimOptions{session: leg.Prepared.Session(), isNew: isNew}); err != nil {
+			return leg.DescribeError(err)
 		}
 
-		records[leg.claim.Leg] = leg.claim.Record
-		leg.claim.Leg = aliasOf(current[i])
+		records[leg.Claim.Leg] = leg.Claim.Record
+		leg.Claim.Leg = aliasOf(current[i])
 		a.setInbox(rt, leg)
 	}
 
@@ -71,17 +70,17 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 	case route.ResumeAtPosition:
 		start = slowestPosition(claim.Record, records)
 		for i, leg := range legs {
-			if resume.LegWentBack(claim.Record, previous[i], leg.claim.Record) {
-				number, isNumbered := leg.claim.Record.Position.Number()
-				return leg.describeError(fault.OlderLeg(fmt.Errorf("%w: its position is before that of the route", checkpoint.ErrRegressed), number, isNumbered))
+			if resume.LegWentBack(claim.Record, previous[i], leg.Claim.Record) {
+				number, isNumbered := leg.Claim.Record.Position.Number()
+				return leg.DescribeError(fault.OlderLeg(fmt.Errorf("%w: its position is before that of the route", checkpoint.ErrRegressed), number, isNumbered))
 			}
 		}
 
-		counter, knows := connectors.As[connectors.RowCounter](rt.source)
+		counter, knows := connectors.As[connectors.RowCounter](rt.Source)
 		for i, leg := range legs {
-			leg.rereads = leg.skipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.claim.Record.Position))
+			leg.Rereads = leg.SkipsNothing || source.CountsRows && (!knows || counter.CountsRows(start, leg.Claim.Record.Position))
 			if previous[i].Generation == 0 {
-				previous[i].Conditions = leg.UpgradeConditions(previous[i].Conditions, rt.spec, a.node.cfg.Registry)
+				previous[i].Conditions = leg.UpgradeConditions(previous[i].Conditions, rt.Spec, a.node.cfg.Registry)
 			}
 		}
 
@@ -94,18 +93,18 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		// all the same, and the other legs skip its first records.
 		next.Position = start
 		for _, leg := range legs {
-			if record := leg.claim.Record; isInsidePromise(record, next.Position) {
+			if record := leg.Claim.Record; isInsidePromise(record, next.Position) {
 				next.Position = record.Position
 			}
 		}
 
-		if len(stored) > 0 && inputChanged(stored[0], current[0]) || !slices.ContainsFunc(legs, func(leg *openLeg) bool { return !leg.rereads }) {
+		if len(stored) > 0 && inputChanged(stored[0], current[0]) || !slices.ContainsFunc(legs, func(leg *assembly.OpenLeg) bool { return !leg.Rereads }) {
 			next.Choices, next.Lettered = nil, nil // other records may have their numbers now
 		}
 	case route.ResumeNever:
 		// A pipe must learn that it was read. It would number its records from 0 again, and the legs would skip them.
 		for _, leg := range legs {
-			next.Position = laterPosition(next.Position, leg.claim.Record.Position)
+			next.Position = laterPosition(next.Position, leg.Claim.Record.Position)
 		}
 	}
 
@@ -115,8 +114,8 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 			single.schema, single.displaced = claim.Record.Schema, claim.Record.Displaced
 		}
 
-		if err := leg.startAt(ctx, start, previous[i], current[i], single); err != nil {
-			return leg.describeError(fmt.Errorf("start at the position of the route: %w", err))
+		if err := startLegAt(ctx, leg, start, previous[i], current[i], single); err != nil {
+			return leg.DescribeError(fmt.Errorf("start at the position of the route: %w", err))
 		}
 	}
 
@@ -131,7 +130,7 @@ func (a *attempt) claimLegs(ctx context.Context, rt *runtime, legs []*openLeg, c
 		next.Legs = append(next.Legs, leg)
 	}
 
-	return commitRecord(ctx, rt.store, claim, next)
+	return assembly.CommitRecord(ctx, rt.Store, claim, next)
 }
 
 func (a *attempt) sourceCapabilities(spec *route.Spec) route.SourceCapabilities {
@@ -140,23 +139,23 @@ func (a *attempt) sourceCapabilities(spec *route.Spec) route.SourceCapabilities 
 }
 
 // absorbsRepeats reports whether a leg recognizes repeated messages by ids that contain its name.
-func (a *attempt) absorbsRepeats(leg *openLeg) bool {
+func (a *attempt) absorbsRepeats(leg *assembly.OpenLeg) bool {
 	output, _ := a.node.cfg.Registry.Endpoint(leg.Endpoint.Type)
 	sink := output.Sink(leg.Endpoint.Config)
 	return sink.Inbox || sink.Repeat == route.RepeatByKey
 }
 
 // describeLegs returns the legs as the route's record lists them, without their Record.
-func (a *attempt) describeLegs(rt *runtime, legs []*openLeg, generation uint64) []checkpoint.Leg {
-	input := rt.spec.Input.ContentFingerprint()
+func (a *attempt) describeLegs(rt *assembly.Runtime, legs []*assembly.OpenLeg, generation uint64) []checkpoint.Leg {
+	input := rt.Spec.Input.ContentFingerprint()
 	current := make([]checkpoint.Leg, len(legs))
 	for i, leg := range legs {
 		// A switch whose key has changed can't find its stored choices.
-		conditions := append(leg.Conditions(rt.spec, a.node.cfg.Registry), leg.choiceKeys...)
+		conditions := append(leg.Conditions(rt.Spec, a.node.cfg.Registry), leg.ChoiceKeys...)
 		current[i] = checkpoint.Leg{Name: leg.Name, Endpoint: leg.Endpoint.Fingerprint(), Target: leg.Endpoint.TargetFingerprint(),
 			Generation: generation, Input: input, Conditions: conditions}
-		if _, transactional := leg.sink.(connectors.TxSink); transactional {
-			current[i].Store = leg.store.Identity()
+		if _, transactional := leg.Sink.(connectors.TxSink); transactional {
+			current[i].Store = leg.Store.Identity()
 		}
 	}
 
@@ -166,11 +165,11 @@ func (a *attempt) describeLegs(rt *runtime, legs []*openLeg, generation uint64) 
 // claimFormerLegs claims the records of the stored legs whose endpoint is gone, if the route still has
 // their store. In the list that it returns, a file with other settings has its new endpoint. A file must
 // never have two records, because the older one would cut it.
-func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connectors.Claim, current []checkpoint.Leg) ([]checkpoint.Leg, legRecords, error) {
+func (a *attempt) claimFormerLegs(ctx context.Context, rt *assembly.Runtime, claim connectors.Claim, current []checkpoint.Leg) ([]checkpoint.Leg, legRecords, error) {
 	stored, records := slices.Clone(claim.Record.Legs), legRecords{}
 	isNew := func(leg checkpoint.Leg) bool { return !hasEndpoint(stored, leg.Endpoint) }
-	stores := map[string]checkpoint.Store{"": rt.stores[0]}
-	for _, store := range rt.stores[1:] {
+	stores := map[string]checkpoint.Store{"": rt.Stores[0]}
+	for _, store := range rt.Stores[1:] {
 		stores[store.Identity()] = store
 	}
 
@@ -194,7 +193,7 @@ func (a *attempt) claimFormerLegs(ctx context.Context, rt *runtime, claim connec
 
 		records[old.Record] = claim.Record
 		for i, leg := range current {
-			if isNew(leg) && rt.legs[i].ownsState(claim.Partition, claim.Record.SinkState) {
+			if isNew(leg) && rt.Legs[i].OwnsState(claim.Partition, claim.Record.SinkState) {
 				old.Name, old.Endpoint = leg.Name, leg.Endpoint
 			}
 		}
@@ -240,21 +239,21 @@ func hasEndpoint(legs []checkpoint.Leg, endpoint string) bool {
 
 // mergeLegs prepares the record of a route that had several outputs, and has one now. If the remaining
 // output was one of the legs, it resumes from that leg's record.
-func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.Claim) error {
+func (a *attempt) mergeLegs(ctx context.Context, rt *assembly.Runtime, claim *connectors.Claim) error {
 	stored, records, err := a.claimFormerLegs(ctx, rt, *claim, nil)
 	if err != nil {
 		return err
 	}
 
-	output, next := rt.legs[0], claim.Record
+	output, next := rt.Legs[0], claim.Record
 	next.Position, next.Legs, next.Choices = slowestPosition(claim.Record, records), stored, nil
-	generation, heir := lastGeneration(stored), output.findRecord(stored, records, claim.Partition)
+	generation, heir := lastGeneration(stored), findRecord(output, stored, records, claim.Partition)
 	for i := range stored {
 		stored[i].Removed, stored[i].Merged = true, true
 	}
 
 	if heir < 0 {
-		return commitRecord(ctx, rt.store, claim, next)
+		return assembly.CommitRecord(ctx, rt.Store, claim, next)
 	}
 
 	old := records[stored[heir].Record]
@@ -262,7 +261,7 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 		return err
 	}
 
-	if len(stored[heir].Conditions) > 0 && old.Position.Compare(next.Position) > 0 && a.sourceCapabilities(rt.spec).Resume == route.ResumeAtPosition {
+	if len(stored[heir].Conditions) > 0 && old.Position.Compare(next.Position) > 0 && a.sourceCapabilities(rt.Spec).Resume == route.ResumeAtPosition {
 		return &behindError{generation, old.Position, errSwitchChanged}
 	}
 
@@ -277,16 +276,16 @@ func (a *attempt) mergeLegs(ctx context.Context, rt *runtime, claim *connectors.
 		next.Lettered = old.Lettered
 	}
 
-	return commitRecord(ctx, rt.store, claim, next)
+	return assembly.CommitRecord(ctx, rt.Store, claim, next)
 }
 
 // findRecord returns the index of the claimed leg that the output continues, or -1.
-func (l *legRuntime) findRecord(stored []checkpoint.Leg, records legRecords, partition connectors.Partition) int {
+func findRecord(output *assembly.Leg, stored []checkpoint.Leg, records legRecords, partition connectors.Partition) int {
 	for _, matches := range []func(checkpoint.Leg) bool{
 		func(leg checkpoint.Leg) bool {
-			return leg.Endpoint == l.Endpoint.Fingerprint() || l.ownsState(partition, records[leg.Record].SinkState)
+			return leg.Endpoint == output.Endpoint.Fingerprint() || output.OwnsState(partition, records[leg.Record].SinkState)
 		},
-		func(leg checkpoint.Leg) bool { return leg.Target == l.Endpoint.TargetFingerprint() },
+		func(leg checkpoint.Leg) bool { return leg.Target == output.Endpoint.TargetFingerprint() },
 	} {
 		for i, leg := range stored {
 			if _, claimed := records[leg.Record]; claimed && matches(leg) {
@@ -327,9 +326,9 @@ func slowestPosition(ofRoute checkpoint.Record, records legRecords) message.Posi
 }
 
 // passedByAll returns the position of the slowest leg of this run.
-func passedByAll(legs []*openLeg) message.Position {
-	slowest := slices.MinFunc(legs, func(a, b *openLeg) int { return a.claim.Record.Position.Compare(b.claim.Record.Position) })
-	return slowest.claim.Record.Position
+func passedByAll(legs []*assembly.OpenLeg) message.Position {
+	slowest := slices.MinFunc(legs, func(a, b *assembly.OpenLeg) int { return a.Claim.Record.Position.Compare(b.Claim.Record.Position) })
+	return slowest.Claim.Record.Position
 }
 
 func laterPosition(a, b message.Position) message.Position {
@@ -347,9 +346,9 @@ func isInsidePromise(record checkpoint.Record, position message.Position) bool {
 // singleOutput is what the record of a route knows about its output, if it had only one until now.
 type singleOutput struct{ state, schema, displaced []byte }
 
-// startAt advances a leg whose position is before the route's, because it is new or was removed for a while.
-func (l *openLeg) startAt(ctx context.Context, start message.Position, previous, current checkpoint.Leg, single singleOutput) error {
-	next := l.claim.Record
+// startLegAt advances a leg whose position is before the route's, because it is new or was removed for a while.
+func startLegAt(ctx context.Context, leg *assembly.OpenLeg, start message.Position, previous, current checkpoint.Leg, single singleOutput) error {
+	next := leg.Claim.Record
 	next.WasSet = false
 	if previous.Record == "" || previous.Merged {
 		next.SinkState = nil // left by an older leg with this name; it would truncate what others have appended since
@@ -359,7 +358,7 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, previous,
 		next.Lettered = nil
 	}
 
-	if l.ownsState(l.claim.Partition, single.state) {
+	if leg.OwnsState(leg.Claim.Partition, single.state) {
 		next.Position, next.SinkState = start, single.state
 	}
 
@@ -371,49 +370,17 @@ func (l *openLeg) startAt(ctx context.Context, start message.Position, previous,
 		next.Displaced = single.displaced
 	}
 
-	if l.rereads && len(next.Intents) == 0 && next.Position.Compare(start) > 0 {
+	if leg.Rereads && len(next.Intents) == 0 && next.Position.Compare(start) > 0 {
 		// This run may give it records before its old position. If the run fails, that position must not count.
 		next.Position = start
 	}
 
 	if next.Position.Compare(start) < 0 && !isInsidePromise(next, start) {
-		next.Position, next.Intents, next.Generation = start, nil, l.claim.Generation
+		next.Position, next.Intents, next.Generation = start, nil, leg.Claim.Generation
 		if _, isNumbered := start.Number(); !isNumbered {
 			next.Verdicts = nil // nothing would tell that the position has passed them
 		}
 	}
 
-	return commitRecord(ctx, l.store, &l.claim, next)
-}
-
-func (l *legRuntime) ownsState(partition connectors.Partition, state []byte) bool {
-	owner, ok := l.sink.(connectors.StateOwner)
-	return ok && owner.OwnsState(partition, state)
-}
-
-// commitRecord replaces the record of a claim, if next differs from it.
-func commitRecord(ctx context.Context, store checkpoint.Store, claim *connectors.Claim, next checkpoint.Record) (err error) {
-	if !reflect.DeepEqual(next, claim.Record) {
-		claim.Record, err = checkpoint.Commit(ctx, store, claim.Key, claim.Record, next)
-	}
-
-	return err
-}
-
-// describeError adds the name of the leg, if the route has several.
-func (l *legRuntime) describeError(err error) error {
-	if l.Through == nil {
-		return err
-	}
-
-	return cause.Mark(fmt.Errorf("output %s: %w", l.Name, err), cause.Cause{Leg: l.Name})
-}
-
-// shownName returns the name of the leg, or "" if it is the only output.
-func (l *legRuntime) shownName() string {
-	if l.Through == nil {
-		return ""
-	}
-
-	return l.Name
+	return assembly.CommitRecord(ctx, leg.Store, &leg.Claim, next)
 }

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
+	"github.com/mqbridge/mqb/actors/internal/lag"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/flow/outage"
@@ -116,8 +118,8 @@ type Node struct {
 	engine   *engine
 	root     atomic.Pointer[process]
 	tree     wait.Lifetime // the parent of all actors
-	runtimes *runtimes
-	lags     *lagMeters
+	runtimes *assembly.Pool
+	lags     *lag.Meters
 	ctx      context.Context // parent of all attempts' contexts
 	cancel   context.CancelFunc
 
@@ -130,6 +132,7 @@ type Node struct {
 	mu             sync.Mutex
 	routes         map[string]Route
 	desired        []Desired
+	idle           []Idle
 	stopped        bool
 	views          map[partitionKey]*partitionView
 	activeAttempts map[partitionKey]chan struct{} // closed when the attempt has ended
@@ -149,9 +152,11 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 
-	node := &Node{cfg: cfg, engine: e, runtimes: newRuntimes(cfg), unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
+	node := &Node{cfg: cfg, engine: e, unsavedRefusals: make(chan unsavedRefusal, maxUnsavedRefusals),
 		views: map[partitionKey]*partitionView{}, activeAttempts: map[partitionKey]chan struct{}{}, starts: map[string]*startQueue{}}
 	node.sums, node.heldRuntimes = map[string]sleepSum{}, map[string]func(){}
+	shared := assembly.Config{Registry: cfg.Registry, Env: cfg.Env, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Log: cfg.Log}
+	node.runtimes = assembly.NewPool(shared)
 	node.acquiring = make(chan struct{}, maxAcquiring)
 	node.ctx, node.cancel = context.WithCancel(context.Background())
 	if cfg.Outages == nil {
@@ -161,9 +166,9 @@ func New(cfg Config) (*Node, error) {
 
 	node.tree = wait.NewLifetime()
 	node.startRoot(nil)
-	node.lags = &lagMeters{node: node, routes: map[runtimeKey]*lagMeter{}}
+	node.lags = lag.NewMeters(lag.Config{Config: shared, ClusterName: cfg.ClusterName, Survive: e.panics.survive})
 	if cfg.MeasureLag > 0 {
-		go node.lags.measureLoop(node.ctx, cfg.MeasureLag)
+		go node.lags.Run(node.ctx, cfg.MeasureLag, node.collectLagTargets)
 	}
 
 	return node, nil
@@ -236,7 +241,7 @@ type Run struct {
 	Input, Output *pipeline.CallCounts
 	// DroppedFields counts fields that were left out of records, by name.
 	DroppedFields map[string]int64
-	// RecentDrops has those of them that deserve a warning, with what to do.
+	// RecentDrops has the dropped fields that deserve a warning, with what to do.
 	RecentDrops []lease.DroppedField
 	// RoundedValues counts values that outputs rounded without on_inexact, by column.
 	RoundedValues map[string]int64
@@ -295,7 +300,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	}
 
 	n.tree.End()
-	n.runtimes.close()
+	n.runtimes.Close()
 	if err != nil {
 		return fmt.Errorf("drain: cancelled %d partitions without releasing them: %w", len(n.Status()), err)
 	}

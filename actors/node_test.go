@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/connectors"
@@ -368,7 +369,7 @@ func TestFencedByAnOperatorTheOwnerStartsOver(t *testing.T) {
 	b.route("r", 3_000, "")
 	status := b.state("r", lease.StateRunning)
 	store := coordinator.New(b.c, b.keys)
-	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: partitioning, Partition: status.Partition, Leg: connectors.LegOut}.String()
+	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: assembly.Partitioning, Partition: status.Partition, Leg: connectors.LegOut}.String()
 	_, err := checkpoint.Claim(t.Context(), store, checkpoint.ClaimRequest{Key: key, ClusterUID: "uid", RouteUID: "uid-r", Series: "s1", Generation: 1, Epoch: 7, Run: "operator"})
 	if err != nil {
 		t.Fatal(err)
@@ -453,7 +454,7 @@ func TestNewGenerationFinishesThePromiseOfTheOld(t *testing.T) {
 	// This is the record after a crash between the intent and the part.
 	status := b.node.Status()[0]
 	store := coordinator.New(b.c, b.keys)
-	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: partitioning, Partition: status.Partition, Leg: connectors.LegOut}.String()
+	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: assembly.Partitioning, Partition: status.Partition, Leg: connectors.LegOut}.String()
 	rec, err := store.Load(t.Context(), key)
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -28,27 +29,17 @@ func (a *attempt) watchPermit(cancel context.CancelCauseFunc) {
 }
 
 // admitToOutages gives an open run its mode, and its pipeline the gate of that mode. The connectors keep Permit.Gate.
-func (a *attempt) admitToOutages(rt *runtime, run *pipeline.Config) {
-	mode, _ := outage.ModeOf(rt.spec, a.node.cfg.Registry)
+func (a *attempt) admitToOutages(rt *assembly.Runtime, run *pipeline.Config) {
+	mode, _ := outage.ModeOf(rt.Spec, a.node.cfg.Registry)
 	run.InputGate = a.permit.RunGate
 	if direct, ok := run.Writer.(fenceReader); ok {
 		// Its pipeline only copies the position to the coordinator.
 		a.checkFence = direct.CheckFence
 	} else {
-		a.checkFence, run.Claim.Gate = a.newFenceCheck(rt.store, run.Claim), a.permit.RunGate
+		a.checkFence, run.Claim.Gate = a.newFenceCheck(rt.Store, run.Claim), a.permit.RunGate
 	}
 
 	a.permit.SetMode(mode)
-}
-
-// withOwnCalls returns the claim of a part of a run that works beside the others, such as one leg.
-func withOwnCalls(claim connectors.Claim) connectors.Claim {
-	if claim.Unfenced != nil {
-		claim.Unfenced = claim.Unfenced.Fork()
-		claim.Gate = claim.Unfenced.Gate
-	}
-
-	return claim
 }
 
 // newFenceCheck returns a check that fails unless the record still names the run. A commit since the last check

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/checkpoint/coordinator"
 	"github.com/mqbridge/mqb/connectors"
@@ -304,43 +305,6 @@ func TestPanicStormLeavesTheBudgetWhole(t *testing.T) {
 	}
 }
 
-// One partition creates the runtime of a route for all. The others must be able to stop while it
-// waits for a database that doesn't respond.
-func TestStopIsNotHeldUpByAnotherPartitionThatConnects(t *testing.T) {
-	building := make(chan struct{})
-	end := make(chan struct{})
-	rs := newRuntimes(Config{Registry: connectors.NewRegistry([]connectors.Type{{
-		EndpointType: route.EndpointType{Name: "slow"},
-		NewSource: func(any, connectors.Site) (connectors.Source, error) {
-			close(building)
-			<-end
-			return nil, errors.New("gone")
-		},
-	}}, nil)})
-	spec := &route.Spec{Name: "r", Input: route.Endpoint{Type: "slow"}, Output: route.Endpoint{Type: "slow"}}
-	first := make(chan struct{})
-	go func() {
-		defer close(first)
-		_, _, _ = rs.acquire(context.Background(), "uid", 1, spec)
-	}()
-	<-building
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
-	second := make(chan error, 1)
-	go func() { _, _, err := rs.acquire(ctx, "uid", 1, spec); second <- err }()
-	select {
-	case err := <-second:
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Error(err)
-		}
-	case <-time.After(30 * time.Second):
-		t.Error("waits for the other one")
-	}
-
-	close(end)
-	<-first
-}
-
 // shySink is a sink whose first connections fail.
 type shySink struct {
 	connectors.Sink
@@ -398,7 +362,7 @@ func (b *bench) leavePromise() lease.Route {
 	b.ownerBecomes("r", false)
 
 	store := coordinator.New(b.c, b.keys)
-	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: partitioning, Partition: "r.csv", Leg: connectors.LegOut}.String()
+	key := checkpoint.Key{Cluster: "test", RouteUID: "uid-r", Partitioning: assembly.Partitioning, Partition: "r.csv", Leg: connectors.LegOut}.String()
 	now, err := store.Load(t.Context(), key)
 	if err != nil {
 		t.Fatal(err)

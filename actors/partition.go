@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/flow/resources"
@@ -158,7 +159,7 @@ func (a *partitionActor) launchAttempt(state partitionState, work func(*attempt,
 	a.wakeup++
 	a.view.setRouteRevision(0)
 
-	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: newRunID(),
+	at := &attempt{node: a.node, view: a.view, route: a.route, want: a.want, log: a.log, runID: assembly.NewRunID(),
 		failingSince: a.failures.since, carryover: &a.carryover, maybeOwned: a.run.keyHeld, previousEnd: a.run.previousEnd, retry: a.run.retry}
 	drain, softStop := context.WithCancelCause(a.self.life)
 	at.drain, at.softStop = wait.Lifetime{Context: drain}, softStop

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/resume/staleread"
@@ -64,14 +65,14 @@ func (a *attempt) probe(ctx context.Context) error {
 }
 
 // probeStore only reports a store that is unreachable. A claim can deal with other problems.
-func (a *attempt) probeStore(ctx context.Context, rt *runtime) error {
+func (a *attempt) probeStore(ctx context.Context, rt *assembly.Runtime) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	_, err := rt.store.Load(staleread.Allow(ctx), a.recordKey(connectors.LegOut))
+	_, err := rt.Store.Load(staleread.Allow(ctx), a.recordKey(connectors.LegOut))
 	if ctx.Err() != nil || connectors.Classify(err) != connectors.ClassConnection {
 		return nil
 	}
 
-	return cause.At(rt.storeSide(), err)
+	return cause.At(rt.StoreSide(), err)
 }

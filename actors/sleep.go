@@ -231,7 +231,7 @@ const endAsleep = "done: the partition sleeps until its input changes"
 // next partition then needn't connect again, or open the stores of the middlewares.
 func (a *attempt) holdRuntime(ctx context.Context) {
 	node, route := a.node, a.route
-	_, release, err := node.runtimes.acquire(ctx, route.UID, route.Generation, route.Spec)
+	_, release, err := node.runtimes.Acquire(ctx, route.UID, route.Generation, route.Spec)
 	if err != nil {
 		return
 	}

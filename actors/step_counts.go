@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/lease"
@@ -62,7 +63,7 @@ type countedStep struct {
 	// dlq is the index of the step that takes the records that this one refuses, or -1. It is also -1 for the
 	// steps before the write of a leg, because the stats of the leg include their letters.
 	dlq int
-	// stats are those of a write, and before is what they had counted at the start.
+	// stats belong to a write, and before is what they had counted at the start.
 	stats  *pipeline.Stats
 	before lease.Counters
 }
@@ -89,25 +90,25 @@ func (p *partitionSteps) addTo(sums []StepCount) {
 
 // countSteps makes a run count the messages at each of its steps. After a restore of the coordinator, the
 // number of a generation may come again with other steps.
-func (v *partitionView) countSteps(rt *runtime, run *pipeline.Config) {
-	binder := stepBinder{listed: ListSteps(rt.spec), counts: v.steps.Load()}
-	if c := binder.counts; c == nil || c.uid != rt.key.uid || c.generation != rt.key.generation || len(c.steps) != len(binder.listed) {
-		binder.begin(rt.key)
+func (v *partitionView) countSteps(rt *assembly.Runtime, run *pipeline.Config) {
+	binder := stepBinder{listed: ListSteps(rt.Spec), counts: v.steps.Load()}
+	if c := binder.counts; c == nil || c.uid != rt.Key.UID || c.generation != rt.Key.Generation || len(c.steps) != len(binder.listed) {
+		binder.begin(rt.Key)
 		v.stats.DroppedFields.Forget()
 	}
 
-	run.InputCount = binder.bindEndpoint(&rt.spec.Input, nil)
-	run.Counts.Middlewares = binder.bindStages(rt.stages)
-	if rt.output == nil {
-		run.Counts.End = binder.bindEndpoint(&rt.spec.Output, run.Stats)
+	run.InputCount = binder.bindEndpoint(&rt.Spec.Input, nil)
+	run.Counts.Middlewares = binder.bindStages(rt.Stages)
+	if rt.Output == nil {
+		run.Counts.End = binder.bindEndpoint(&rt.Spec.Output, run.Stats)
 	} else {
-		binder.bindBranch(&rt.spec.Output, rt.output, run.Output)
+		binder.bindBranch(&rt.Spec.Output, rt.Output, run.Output)
 	}
 
 	v.steps.Store(binder.counts)
 }
 
-// stepBinder finds the counts of the parts of a runtime. Each runtime has its own spec, but those of one
+// stepBinder finds the counts of the parts of a runtime. Each runtime has its own spec, but the specs of one
 // generation have the same steps.
 type stepBinder struct {
 	listed []Step
@@ -115,8 +116,8 @@ type stepBinder struct {
 	isNew  bool // nobody else reads counts yet
 }
 
-func (b *stepBinder) begin(key runtimeKey) {
-	b.counts, b.isNew = &partitionSteps{uid: key.uid, generation: key.generation, steps: make([]countedStep, len(b.listed))}, true
+func (b *stepBinder) begin(key assembly.Key) {
+	b.counts, b.isNew = &partitionSteps{uid: key.UID, generation: key.Generation, steps: make([]countedStep, len(b.listed))}, true
 	for i, step := range b.listed {
 		counted := &b.counts.steps[i]
 		counted.isCounted, counted.dlq = step.Kind == StepDLQ, -1
@@ -151,22 +152,22 @@ func (b *stepBinder) bindEndpoint(e *route.Endpoint, stats *pipeline.Stats) *pip
 func (b *stepBinder) bindStages(stages []connectors.Stage) []*pipeline.StepCount {
 	counts := make([]*pipeline.StepCount, len(stages))
 	for i, stage := range stages {
-		if listed, ok := stage.(listedStage); ok {
-			counts[i] = b.bind(func(step Step) bool { return step.middleware == listed.middleware }, nil)
+		if listed, ok := stage.(assembly.ListedStage); ok {
+			counts[i] = b.bind(func(step Step) bool { return step.middleware == listed.Middleware }, nil)
 		}
 	}
 
 	return counts
 }
 
-func (b *stepBinder) bindBranch(e *route.Endpoint, branch *branchRuntime, opened *pipeline.Branch) {
+func (b *stepBinder) bindBranch(e *route.Endpoint, branch *assembly.Branch, opened *pipeline.Branch) {
 	var stats *pipeline.Stats
 	if opened.Leg != nil {
 		stats = opened.Leg.Stats
 	}
 
-	opened.Entries.Counts = pipeline.StepCounts{Middlewares: b.bindStages(branch.stages), End: b.bindEndpoint(e, stats)}
-	for i, to := range branch.to {
+	opened.Entries.Counts = pipeline.StepCounts{Middlewares: b.bindStages(branch.Stages), End: b.bindEndpoint(e, stats)}
+	for i, to := range branch.To {
 		b.bindBranch(e.Config.(route.Composed).Branches()[i].Endpoint, to, opened.To[i])
 	}
 }

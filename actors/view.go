@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/flow/outage"
 	"github.com/mqbridge/mqb/lease"
-	"github.com/mqbridge/mqb/message"
 )
 
 // partitionView is the readable state of a partition. Its actor and its attempt set the
@@ -27,7 +27,7 @@ type partitionView struct {
 	permit atomic.Pointer[outage.Permit] // nil between runs
 
 	isAsleep  atomic.Bool // the coordinator may have a sleep that is newer than the last run
-	rounded   roundedValues
+	rounded   assembly.RoundedValues
 	removals  atomic.Int64
 	isPartial atomic.Bool // see CausePartial
 	differs   atomic.Bool // see CauseDiffers
@@ -60,10 +60,10 @@ type legView struct {
 }
 
 // setLegs shows the legs of this version of the route.
-func (v *partitionView) setLegs(rt *runtime) {
+func (v *partitionView) setLegs(rt *assembly.Runtime) {
 	var legs []legView
-	for _, promise := range rt.inference.Legs {
-		if slices.ContainsFunc(rt.legs, func(leg *legRuntime) bool { return leg.Through != nil && leg.Name == promise.Name }) {
+	for _, promise := range rt.Inference.Legs {
+		if slices.ContainsFunc(rt.Legs, func(leg *assembly.Leg) bool { return leg.Through != nil && leg.Name == promise.Name }) {
 			legs = append(legs, legView{promise.Name, string(promise.Guarantee), v.legStats(promise.Name)})
 		}
 	}
@@ -84,29 +84,6 @@ func (v *partitionView) legStats(name string) *pipeline.Stats {
 	}
 
 	return &pipeline.Stats{}
-}
-
-// startMeasurement starts a measurement of the lag.
-func (v *partitionView) startMeasurement() uint64 {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.measurements
-}
-
-// setBacklog stores the lag, unless the partition has reached the end of its input since
-// the measurement began.
-func (v *partitionView) setBacklog(look uint64, b connectors.Backlog) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if look != v.measurements {
-		return
-	}
-
-	v.backlog = &b
-	v.stats.NoteBacklog(b.Count)
-	if b.Count < 0 && b.Since.IsZero() {
-		v.backlog = nil
-	}
 }
 
 // setState changes the state. An error stays visible until the partition runs.
@@ -191,9 +168,9 @@ func (v *partitionView) status() lease.PartitionStatus {
 		status.Lag, status.LagSince = v.backlog.Count, v.backlog.Since
 	}
 
-	status.Position = positionText(v.stats.Position())
+	status.Position = assembly.PositionText(v.stats.Position())
 	for _, leg := range v.legs {
-		status.Legs = append(status.Legs, lease.LegStatus{Name: leg.name, Guarantee: leg.guarantee, Position: positionText(leg.stats.Position()), Counters: leg.stats.Counters()})
+		status.Legs = append(status.Legs, lease.LegStatus{Name: leg.name, Guarantee: leg.guarantee, Position: assembly.PositionText(leg.stats.Position()), Counters: leg.stats.Counters()})
 	}
 
 	if obstacle := v.obstacle(); obstacle != nil {
@@ -247,15 +224,6 @@ func (v *partitionView) obstacle() error {
 	return obstacle
 }
 
-// positionText formats a position for people.
-func positionText(position message.Position) string {
-	if n, ok := position.Number(); ok {
-		return formatNumber(n)
-	}
-
-	return position.Sort
-}
-
 func (v *partitionView) runInfo() Run {
 	return Run{
 		Status:    v.status(),
@@ -266,7 +234,7 @@ func (v *partitionView) runInfo() Run {
 		Input:     v.stats.Input.Counts(),
 		Output:    v.stats.Output.Counts(),
 
-		DroppedFields: v.stats.DroppedFields.Counts(), RoundedValues: v.rounded.snapshot(), FilterRemovals: v.removals.Load(),
+		DroppedFields: v.stats.DroppedFields.Counts(), RoundedValues: v.rounded.Snapshot(), FilterRemovals: v.removals.Load(),
 		RecentDrops: v.stats.DroppedFields.Report(time.Now(), v.stats.Read.Load()),
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/failure/panics"
@@ -40,7 +41,7 @@ type throttledPart struct {
 }
 
 // setWhomToAsk notes the parts that know about locks and quotas. rt is nil when the attempt has ended.
-func (v *partitionView) setWhomToAsk(rt *runtime) {
+func (v *partitionView) setWhomToAsk(rt *assembly.Runtime) {
 	var finders map[routePart]connectors.LockFinder
 	var throttled []throttledPart
 	add := func(part routePart, component any) {
@@ -58,9 +59,9 @@ func (v *partitionView) setWhomToAsk(rt *runtime) {
 	}
 
 	if rt != nil {
-		add(routePart{side: cause.Input}, rt.source)
-		for _, leg := range rt.legs {
-			add(routePart{cause.Output, leg.shownName()}, leg.sink)
+		add(routePart{side: cause.Input}, rt.Source)
+		for _, leg := range rt.Legs {
+			add(routePart{cause.Output, leg.ShownName()}, leg.Sink)
 		}
 	}
 

@@ -126,8 +126,8 @@ var constants = map[string][]string{
 	"a result of `Once`":     {"checkpoint/once/entry.go:MaxResultBytes"},
 	"`mqbctl dlq`": {
 		"cluster/dlq/list.go:MaxListed",
-		"actors/replay.go:RoundLetters",
-		"actors/replay.go:roundBytes",
+		"actors/internal/replay/replay.go:RoundLetters",
+		"actors/internal/replay/replay.go:roundBytes",
 		"cluster/dlq/list.go:MaxShown",
 		"cluster/dlq/list.go:maxShownBytes",
 		"cluster/dlq/list.go:maxGroups",

@@ -72,7 +72,7 @@ var wallClock = map[string]bool{"Unix": true, "UnixMilli": true, "UnixMicro": tr
 var told = map[string]string{
 	"actors/pipeline/letter_meta.go": "when a record became a dead letter, for people",
 	"actors/pipeline/parts.go":       "a counter of the time that commits took",
-	"actors/replay_round.go":         "the ids of replayed letters, which also rise if the clock goes back",
+	"actors/internal/replay":         "the ids of replayed letters, which also rise if the clock goes back",
 	"checkpoint/kafka/log.go":        "the timestamp of a message, as data by which it is recognized",
 	"checkpoint/kafka/write.go":      "the timestamp of a record batch, as data",
 	"checkpoint/once/journal.go":     "when an effect was started, for people",

@@ -1,4 +1,4 @@
-package actors
+package lag
 
 import (
 	"context"
@@ -6,12 +6,6 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 )
-
-// CausePartial is the kind of cause that a running sync reports while it can't follow all changes of a table.
-const CausePartial = "partial"
-
-// CauseDiffers is the kind of cause that a running sync reports after its audit has found a difference.
-const CauseDiffers = "differs"
 
 const (
 	// tablesInterval is the shortest pause between two looks at the tables of a sync.
@@ -22,7 +16,7 @@ const (
 
 // readSyncTables finds the tables of a sync that are partial or differ. Only the node of its partition does so,
 // since the target may be a file there. On failure, the last result remains.
-func (m *lagMeter) readSyncTables(ctx context.Context, view *partitionView) error {
+func (m *meter) readSyncTables(ctx context.Context, view View) error {
 	reporter, ok := connectors.As[connectors.SyncReporter](m.source)
 	began := time.Now()
 	if !ok || view == nil || began.Before(m.tablesDue) {
@@ -50,13 +44,7 @@ func (m *lagMeter) readSyncTables(ctx context.Context, view *partitionView) erro
 	m.input.PartialTables, m.input.Sync = &count, &progress
 	m.mu.Unlock()
 
-	if view.differs.Swap(differs) != differs {
-		view.node.changed.Notify()
-	}
-
-	if isPartial := count > 0; view.isPartial.Swap(isPartial) != isPartial {
-		view.node.changed.Notify()
-	}
+	view.SetTables(count > 0, differs)
 
 	return nil
 }

@@ -1,4 +1,4 @@
-package actors
+package replay
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/actors/pipeline"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
@@ -54,15 +55,15 @@ func numberedPosition(n int64) message.Position { return message.Position{Sort: 
 // round is one run of a replay, under its own epoch: claim → plan → run → remove the letters → clear the plan.
 type round struct {
 	*Replayer
-	request ReplayRequest
+	request Request
 	id      string // of the dlq
 	runID   string
 	epoch   uint64
 
-	claim connectors.Claim // with the record that has the plan
-	legs  []*openLeg       // until the pipeline owns them
+	claim connectors.Claim    // with the record that has the plan
+	legs  []*assembly.OpenLeg // until the pipeline owns them
 	plan  roundPlan
-	// letters has those of the plan. One that was purged since is nil.
+	// letters has the letters of the plan. One that was purged since is nil.
 	letters []*letter.Letter
 	// mayHaveWritten is set by the gate, which precedes each write.
 	mayHaveWritten atomic.Bool
@@ -70,12 +71,12 @@ type round struct {
 
 // runNext finishes the plan that the record has, or makes a new one. It returns false if there was nothing to do.
 func (r *round) runNext(ctx context.Context, wanted map[letter.Key]bool) (ran bool, err error) {
-	stored, err := r.load(ctx, r.rt.store, connectors.LegOut)
+	stored, err := r.load(ctx, r.rt.Store, connectors.LegOut)
 	if err != nil || stored.Source == "" && len(wanted) == 0 {
 		return false, err
 	}
 
-	defer func() { closeLegs(r.legs) }()
+	defer func() { assembly.CloseLegs(r.legs) }()
 	if err := r.claimPlan(ctx); err != nil {
 		return false, r.explain(ctx, err)
 	}
@@ -96,29 +97,29 @@ func (r *round) runNext(ctx context.Context, wanted map[letter.Key]bool) (ran bo
 	return true, r.explain(ctx, r.begin(ctx))
 }
 
-// explain recognizes a takeover, whose errors may be those of an ended session.
+// explain recognizes a takeover, whose errors may look like an ended session.
 func (r *round) explain(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 
-	stored, loadErr := r.rt.store.Load(ctx, r.recordKey(connectors.LegOut))
+	stored, loadErr := r.rt.Store.Load(ctx, r.recordKey(connectors.LegOut))
 	if errors.Is(err, checkpoint.ErrFenced) || loadErr == nil && r.claim.Record.Run != "" && stored.Run != r.runID {
-		return ErrReplayTakenOver
+		return ErrTakenOver
 	}
 
 	if errors.Is(err, connectors.ErrSuspect) { // a claim ends the session before it changes the record
-		return fmt.Errorf("%w, or the output has ended the session", ErrReplayTakenOver)
+		return fmt.Errorf("%w, or the output has ended the session", ErrTakenOver)
 	}
 
 	return err
 }
 
 func (r *round) recordKey(leg string) string {
-	return checkpoint.Key{Cluster: replayOwner, RouteUID: r.id, Partitioning: partitioning, Partition: "replay", Leg: leg}.String()
+	return checkpoint.Key{Cluster: replayOwner, RouteUID: r.id, Partitioning: assembly.Partitioning, Partition: "replay", Leg: leg}.String()
 }
 
-// load returns a record, or the zero record. It keeps the epoch of the round above that of the record.
+// load returns a record, or the zero record. It keeps the epoch of the round above the record's epoch.
 func (r *round) load(ctx context.Context, store checkpoint.Store, leg string) (checkpoint.Record, error) {
 	record, err := store.Load(ctx, r.recordKey(leg))
 	if locked, ok := errors.AsType[*checkpoint.LockedError](err); ok {
@@ -136,21 +137,21 @@ func (r *round) load(ctx context.Context, store checkpoint.Store, leg string) (c
 // claimPlan claims the record with the plan. A single output commits its rows with that record.
 func (r *round) claimPlan(ctx context.Context) (err error) {
 	session := ""
-	if r.rt.output == nil {
-		if r.legs, err = prepareLegs(ctx, r.rt, r.partition()); err != nil {
+	if r.rt.Output == nil {
+		if r.legs, err = assembly.PrepareLegs(ctx, r.rt, r.partition()); err != nil {
 			return err
 		}
 
-		session = r.legs[0].prepared.Session()
+		session = r.legs[0].Prepared.Session()
 	}
 
-	for _, leg := range r.rt.output.legs() {
-		if _, err := r.load(ctx, leg.store, leg.Name); err != nil {
+	for _, leg := range r.rt.Output.Legs() {
+		if _, err := r.load(ctx, leg.Store, leg.Name); err != nil {
 			return err
 		}
 	}
 
-	r.claim, err = r.claimRecord(ctx, r.rt.store, connectors.LegOut, session)
+	r.claim, err = r.claimRecord(ctx, r.rt.Store, connectors.LegOut, session)
 	return err
 }
 
@@ -162,10 +163,10 @@ func (r *round) claimRecord(ctx context.Context, store checkpoint.Store, leg, se
 	})
 
 	return connectors.Claim{
-		Route: r.rt.spec.Name, RouteUID: r.cfg.RouteUID, Series: r.cfg.Series, Generation: 1, Leg: leg, Node: r.cfg.Env.Node,
+		Route: r.rt.Spec.Name, RouteUID: r.cfg.RouteUID, Series: r.cfg.Series, Generation: 1, Leg: leg, Node: r.cfg.Env.Node,
 		Partition: r.partition(), Epoch: r.epoch, Run: r.runID, Key: r.recordKey(leg), Record: claimed.Record, Resumed: claimed.Resumed,
-		Spec: r.rt.spec, Budget: r.cfg.Env.Budget, Gate: r.noteWrite, Reject: r.reject, Dropped: new(connectors.DroppedFields), Log: r.cfg.Log,
-		Rounded: r.rt.newRoundingReport(new(roundedValues), r.cfg.Log),
+		Spec: r.rt.Spec, Budget: r.cfg.Env.Budget, Gate: r.noteWrite, Reject: r.reject, Dropped: new(connectors.DroppedFields), Log: r.cfg.Log,
+		Rounded: r.rt.NewRoundingReport(new(assembly.RoundedValues), r.cfg.Log),
 	}, err
 }
 
@@ -176,7 +177,7 @@ func (r *round) noteWrite() error {
 
 // reject applies on_error to a message of an output without a dlq.
 func (r *round) reject(_ context.Context, bad connectors.BadRecord) error {
-	if r.rt.spec.OnError == route.OnErrorDrop {
+	if r.rt.Spec.OnError == route.OnErrorDrop {
 		return nil
 	}
 
@@ -184,18 +185,18 @@ func (r *round) reject(_ context.Context, bad connectors.BadRecord) error {
 }
 
 // claimLegs connects to the outputs of a composed route, and claims their records.
-func (r *round) claimLegs(ctx context.Context, rest *runtime) (err error) {
-	if rest.output == nil {
+func (r *round) claimLegs(ctx context.Context, rest *assembly.Runtime) (err error) {
+	if rest.Output == nil {
 		return nil
 	}
 
-	if r.legs, err = prepareLegs(ctx, rest, r.partition()); err != nil {
+	if r.legs, err = assembly.PrepareLegs(ctx, rest, r.partition()); err != nil {
 		return err
 	}
 
 	for _, leg := range r.legs {
-		if leg.claim, err = r.claimRecord(ctx, leg.store, leg.Name, leg.prepared.Session()); err != nil {
-			return leg.describeError(err)
+		if leg.Claim, err = r.claimRecord(ctx, leg.Store, leg.Name, leg.Prepared.Session()); err != nil {
+			return leg.DescribeError(err)
 		}
 	}
 
@@ -204,7 +205,7 @@ func (r *round) claimLegs(ctx context.Context, rest *runtime) (err error) {
 
 // begin stores the plan of the picked letters, and carries it out.
 func (r *round) begin(ctx context.Context) error {
-	rest := r.rt.from(r.rt.findEntry(r.plan.Entry))
+	rest := r.rt.From(r.rt.FindEntry(r.plan.Entry))
 	if err := r.claimLegs(ctx, rest); err != nil {
 		return err
 	}
@@ -214,7 +215,7 @@ func (r *round) begin(ctx context.Context) error {
 	r.plan.V, r.plan.First = roundPlanFormat, time.Now().UnixMicro()
 	last, _ := r.claim.Record.Position.Number()
 	for _, leg := range r.legs {
-		n, _ := leg.claim.Record.Position.Number()
+		n, _ := leg.Claim.Record.Position.Number()
 		last = max(last, n)
 	}
 
@@ -242,25 +243,25 @@ func (r *round) begin(ctx context.Context) error {
 }
 
 // commitPlan starts all records anew at the first letter. The plan comes last, since it makes them count.
-func (r *round) commitPlan(ctx context.Context, rest *runtime) error {
+func (r *round) commitPlan(ctx context.Context, rest *assembly.Runtime) error {
 	restart := func(store checkpoint.Store, claim *connectors.Claim, plan string) error {
 		old := claim.Record
-		return commitRecord(ctx, store, claim, checkpoint.Record{
+		return assembly.CommitRecord(ctx, store, claim, checkpoint.Record{
 			ClusterUID: old.ClusterUID, RouteUID: old.RouteUID, Series: old.Series, Generation: old.Generation, Session: old.Session,
 			Position: numberedPosition(r.plan.First), Source: plan,
 		})
 	}
 
-	if rest.output != nil {
+	if rest.Output != nil {
 		for _, leg := range r.legs {
-			if err := restart(leg.store, &leg.claim, ""); err != nil {
-				return leg.describeError(err)
+			if err := restart(leg.Store, &leg.Claim, ""); err != nil {
+				return leg.DescribeError(err)
 			}
 		}
 	}
 
 	plan, _ := json.Marshal(r.plan) // none of its types can fail
-	return restart(r.rt.store, &r.claim, string(plan))
+	return restart(r.rt.Store, &r.claim, string(plan))
 }
 
 // resume carries out the plan of an interrupted replay. Only its record knows which letters are written.
@@ -280,13 +281,13 @@ func (r *round) resume(ctx context.Context) error {
 	}
 
 	if found > 0 && r.claim.Record.Position.Compare(r.plan.end()) < 0 {
-		entry := cmp.Or(r.rt.findEntry(r.plan.Entry), r.rt.findEntry(r.request.At))
+		entry := cmp.Or(r.rt.FindEntry(r.plan.Entry), r.rt.FindEntry(r.request.At))
 		if entry == nil {
 			return connectors.Permanent(fmt.Errorf("an interrupted replay enters at %q, which the route no longer has", r.plan.Entry), r.entryHint())
 		}
 
-		rest := r.rt.from(entry)
-		if obstacle := rest.replayObstacle(); obstacle != "" {
+		rest := r.rt.From(entry)
+		if obstacle := replayObstacle(rest); obstacle != "" {
 			return connectors.Permanent(errors.New("finish the interrupted replay: "+obstacle), "")
 		}
 
@@ -325,8 +326,8 @@ func (r *round) findPlanned(ctx context.Context) (found int64, err error) {
 }
 
 // run moves the letters after the position through the rest of the route.
-func (r *round) run(ctx context.Context, rest *runtime) error {
-	budget := r.cfg.Env.Budget.For("a replay of " + cause.RouteHolder(r.rt.spec.Name)).Share()
+func (r *round) run(ctx context.Context, rest *assembly.Runtime) error {
+	budget := r.cfg.Env.Budget.For("a replay of " + cause.RouteHolder(r.rt.Spec.Name)).Share()
 	defer budget.Close()
 
 	r.claim.Budget = budget
@@ -337,8 +338,8 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 	stats := new(pipeline.Stats)
 	stats.Stored(r.claim.Record)
 	run := pipeline.Config{
-		Claim: r.claim, DeadLetters: rest.deadLetters.newLetters(r.claim), Store: rest.store, Until: r.plan.end(), Varies: true, Stats: stats,
-		Reader: newLetterReader(r.plan.First, r.letters, r.claim), Trace: rest.beginTrace(&r.claim, route.SourceCapabilities{}),
+		Claim: r.claim, DeadLetters: rest.DeadLetters.NewLetters(r.claim), Store: rest.Store, Until: r.plan.end(), Varies: true, Stats: stats,
+		Reader: newLetterReader(r.plan.First, r.letters, r.claim), Trace: rest.BeginTrace(&r.claim, route.SourceCapabilities{}),
 	}
 
 	legs, legStats := r.legs, map[string]*pipeline.Stats{}
@@ -347,16 +348,16 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 	}
 
 	var err error
-	if run.Middlewares, err = rest.openChains(ctx, r.claim); err != nil {
+	if run.Middlewares, err = rest.OpenChains(ctx, r.claim); err != nil {
 		return err
 	}
 
-	if rest.output == nil {
-		run.Writer, run.WritePolicy, run.Traced = r.legs[0].writer, r.legs[0].writePolicy, r.legs[0].traced
+	if rest.Output == nil {
+		run.Writer, run.WritePolicy, run.Traced = r.legs[0].Writer, r.legs[0].WritePolicy, r.legs[0].Traced
 		legStats[legs[0].Name] = stats
-	} else if run.Output, err = rest.output.open(ctx, r.legs, r.claim, func(name string) *pipeline.Stats { return legStats[name] }); err != nil {
+	} else if run.Output, err = rest.Output.Open(ctx, r.legs, r.claim, func(name string) *pipeline.Stats { return legStats[name] }); err != nil {
 		run.Output.Close()
-		closeChains(run.Middlewares)
+		assembly.CloseChains(run.Middlewares)
 		return err
 	}
 
@@ -369,7 +370,7 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 	}
 
 	counts := stats.Counters()
-	r.Result.Add(ReplayResult{Failed: counts.DeadLettered, Filtered: counts.Filtered + counts.Deduplicated + counts.Dropped})
+	r.Result.Add(Result{Failed: counts.DeadLettered, Filtered: counts.Filtered + counts.Deduplicated + counts.Dropped})
 	for _, leg := range legs {
 		r.noteTarget(leg, legStats[leg.Name])
 	}
@@ -378,14 +379,14 @@ func (r *round) run(ctx context.Context, rest *runtime) error {
 }
 
 // noteTarget names the place that has got the records of a leg, unless that is its usual output.
-func (r *round) noteTarget(leg *openLeg, stats *pipeline.Stats) {
-	sink, ok := leg.sink.(letter.Diverter)
+func (r *round) noteTarget(leg *assembly.OpenLeg, stats *pipeline.Stats) {
+	sink, ok := leg.Sink.(letter.Diverter)
 	if !ok || stats.Written.Load()+stats.Covered.Load() == 0 {
 		return
 	}
 
 	if target := sink.ReplayTarget(r.partition()); target != "" {
-		r.Result.Add(ReplayResult{Targets: []string{target}})
+		r.Result.Add(Result{Targets: []string{target}})
 	}
 }
 
@@ -402,34 +403,34 @@ func requireVerdicts(b *pipeline.Branch) {
 	}
 }
 
-func (r *round) openWriters(ctx context.Context, rest *runtime) (err error) {
-	if r.claim.Removals, err = r.rt.checkLoops(ctx, r.legs, true, r.cfg.Log); err != nil {
+func (r *round) openWriters(ctx context.Context, rest *assembly.Runtime) (err error) {
+	if r.claim.Removals, err = r.rt.CheckLoops(ctx, r.legs, true, r.cfg.Log); err != nil {
 		return err
 	}
 
-	if rest.output == nil {
-		r.legs[0].claim = r.claim
+	if rest.Output == nil {
+		r.legs[0].Claim = r.claim
 	}
 
 	for _, leg := range r.legs {
-		leg.claim.Budget = r.claim.Budget
-		if ttl := route.InboxTTL(rest.spec, r.cfg.Registry); ttl > 0 && route.UsesInbox(rest.spec, leg.OutputLeg, r.cfg.Registry) {
-			leg.claim.Inbox, leg.claim.InboxTTL = r.cfg.RouteUID+"/"+leg.Name, ttl // it has the keys of deduplication
+		leg.Claim.Budget = r.claim.Budget
+		if ttl := route.InboxTTL(rest.Spec, r.cfg.Registry); ttl > 0 && route.UsesInbox(rest.Spec, leg.OutputLeg, r.cfg.Registry) {
+			leg.Claim.Inbox, leg.Claim.InboxTTL = r.cfg.RouteUID+"/"+leg.Name, ttl // it has the keys of deduplication
 			r.claim.InboxTTL = ttl
 		}
 
-		if err := leg.openWriter(ctx, false); err != nil {
-			return leg.describeError(fmt.Errorf("open sink: %w", err))
+		if err := leg.OpenWriter(ctx, false); err != nil {
+			return leg.DescribeError(fmt.Errorf("open sink: %w", err))
 		}
 
-		leg.prepared = nil
-		if leg.claim.Record, err = pipeline.Recover(ctx, leg.claim, leg.writer, leg.store); err != nil {
-			return leg.describeError(err)
+		leg.Prepared = nil
+		if leg.Claim.Record, err = pipeline.Recover(ctx, leg.Claim, leg.Writer, leg.Store); err != nil {
+			return leg.DescribeError(err)
 		}
 	}
 
-	if rest.output == nil {
-		r.claim.Record = r.legs[0].claim.Record
+	if rest.Output == nil {
+		r.claim.Record = r.legs[0].Claim.Record
 	}
 
 	return nil
@@ -460,5 +461,5 @@ func (r *round) clearPlan(ctx context.Context) error {
 	next := r.claim.Record
 	next.Source = ""
 
-	return commitRecord(ctx, r.rt.store, &r.claim, next)
+	return assembly.CommitRecord(ctx, r.rt.Store, &r.claim, next)
 }

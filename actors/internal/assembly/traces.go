@@ -1,4 +1,4 @@
-package actors
+package assembly
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 
 // traceOutput describes an output for its spans. It returns nil if no step on the way there asks for traces.
 func (b *runtimeBuilder) traceOutput(leg route.OutputLeg, name string) *tracing.Endpoint {
-	spec := b.rt.spec
+	spec := b.rt.Spec
 	steps := slices.Concat(spec.Input.Middlewares, leg.Middlewares())
 	if outbox := spec.Outbox; outbox != nil {
 		steps = slices.Concat(steps, outbox.Intake.Input.Middlewares, outbox.Drainer.Output.Middlewares)
@@ -72,7 +72,7 @@ func (b *runtimeBuilder) openTracer() (err error) {
 		return nil
 	}
 
-	spec := b.rt.spec
+	spec := b.rt.Spec
 	log := cmp.Or(b.cfg.Log, slog.Default()).With("route", spec.Name)
 	if b.rt.tracer, err = b.traceStep.Config.(tracing.Step[connectors.Site]).OpenTracer(connectors.Site{Spec: spec, Env: b.cfg.Env}, log); err != nil {
 		return connectors.Permanent(fmt.Errorf("%s: %w", b.traceStep.Type, err), "")
@@ -81,8 +81,8 @@ func (b *runtimeBuilder) openTracer() (err error) {
 	return nil
 }
 
-// beginTrace returns nil if the route exports no traces.
-func (rt *runtime) beginTrace(claim *connectors.Claim, source route.SourceCapabilities) *tracing.Run {
+// BeginTrace returns nil if the route exports no traces.
+func (rt *Runtime) BeginTrace(claim *connectors.Claim, source route.SourceCapabilities) *tracing.Run {
 	if rt.tracer == nil {
 		return nil
 	}
@@ -92,13 +92,13 @@ func (rt *runtime) beginTrace(claim *connectors.Claim, source route.SourceCapabi
 		identity = claim.Identity()
 	}
 
-	origin := tracing.Origin{Route: claim.Route, Partition: rt.spec.MaskText(claim.Partition.ID), Epoch: claim.Epoch}
+	origin := tracing.Origin{Route: claim.Route, Partition: rt.Spec.MaskText(claim.Partition.ID), Epoch: claim.Epoch}
 
-	return rt.tracer.Begin(origin, describeEndpoint(rt.spec, &rt.spec.Input), identity)
+	return rt.tracer.Begin(origin, describeEndpoint(rt.Spec, &rt.Spec.Input), identity)
 }
 
 // flushTraces closes a tracer in the background, so that no restart or hand-off waits for a collector.
-func (rs *runtimes) flushTraces(tracer *tracing.Tracer) {
+func (rs *Pool) flushTraces(tracer *tracing.Tracer) {
 	if tracer == nil {
 		return
 	}
@@ -112,7 +112,8 @@ func (rs *runtimes) flushTraces(tracer *tracing.Tracer) {
 	}()
 }
 
-func (rs *runtimes) awaitFlushes() {
+// AwaitFlushes waits until the runtimes that are closed have exported their last spans.
+func (rs *Pool) AwaitFlushes() {
 	for _, done := range rs.flushes.Range {
 		<-done.(chan struct{})
 	}

@@ -1,4 +1,9 @@
-package actors
+// Package lag measures how far behind partitions are, whether they run or not.
+//
+// Each route has its own source for this, so that a slow source doesn't delay other routes. The output isn't
+// needed. A running partition knows its position, and the position of an idle one is read from the route's store.
+// The same measurement reads how much log the source keeps, and the progress of a sync.
+package lag
 
 import (
 	"context"
@@ -9,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/actors/internal/assembly"
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lib/wait"
@@ -27,17 +33,10 @@ const (
 	retainedInterval = 5 * time.Second
 )
 
-// Idle is a partition that no node runs. This node only measures its lag.
-type Idle struct {
-	Route     Route
-	Partition lease.Partition
-	State     lease.State
-}
-
 // InputStatus describes the input of a route whose lag this node measures.
 type InputStatus struct {
 	Route string
-	// Measured is the time of the last successful measurement, or else that of the first try.
+	// Measured is the time of the last successful measurement, or else of the first try.
 	Measured time.Time
 	// RetainedLog is the last result of connectors.LogHolder; -1 is none.
 	RetainedLog int64
@@ -47,21 +46,31 @@ type InputStatus struct {
 	Sync *connectors.SyncProgress
 }
 
-// lagMeters measures how far behind partitions are, whether they run or not. Each route has
-// its own source for this, so that a slow source doesn't delay other routes. The output
-// isn't needed.
-type lagMeters struct {
-	node *Node
-
-	mu     sync.Mutex
-	idle   []Idle
-	routes map[runtimeKey]*lagMeter
+// Config has what a measurement needs of its node.
+type Config struct {
+	assembly.Config
+	ClusterName string
+	// Survive does work whose panic must not end the node.
+	Survive func(work func())
 }
 
-// lagMeter measures the partitions of one route generation.
-type lagMeter struct {
-	meters *lagMeters
-	route  Route
+// Meters has a meter for each route generation that a node measures. It is safe for concurrent use.
+type Meters struct {
+	cfg Config
+
+	mu     sync.Mutex
+	routes map[routeKey]*meter
+}
+
+// NewMeters returns meters that measure nothing until Run is called.
+func NewMeters(cfg Config) *Meters {
+	return &Meters{cfg: cfg, routes: map[routeKey]*meter{}}
+}
+
+// meter measures the partitions of one route generation.
+type meter struct {
+	cfg   *Config
+	route Route
 
 	mu      sync.Mutex // guards the next five fields
 	busy    bool
@@ -81,30 +90,15 @@ type lagMeter struct {
 type storedPosition struct {
 	position message.Position
 	known    bool
-	state    lease.State // of its lagTarget
+	state    lease.State // of its Target
 	loaded   time.Time
 }
 
-// lagTarget is one partition to measure. view is nil if it is idle.
-type lagTarget struct {
-	partition   lease.Partition
-	state       lease.State
-	view        *partitionView
-	measurement uint64
-}
-
-// SetIdle replaces the partitions that this node measures but doesn't run.
-func (n *Node) SetIdle(idle []Idle) {
-	n.lags.mu.Lock()
-	defer n.lags.mu.Unlock()
-	n.lags.idle = idle
-}
-
-// Idle returns the measured lag of the partitions given to SetIdle.
-func (n *Node) Idle() []lease.PartitionStatus {
-	n.lags.mu.Lock()
-	meters := maps.Clone(n.lags.routes)
-	n.lags.mu.Unlock()
+// Idle returns the measured lag of the partitions that have no View.
+func (l *Meters) Idle() []lease.PartitionStatus {
+	l.mu.Lock()
+	meters := maps.Clone(l.routes)
+	l.mu.Unlock()
 	var out []lease.PartitionStatus
 	for _, meter := range meters {
 		meter.mu.Lock()
@@ -119,12 +113,12 @@ func (n *Node) Idle() []lease.PartitionStatus {
 }
 
 // Inputs returns the status of each input whose lag this node measures.
-func (n *Node) Inputs() []InputStatus {
-	n.lags.mu.Lock()
-	defer n.lags.mu.Unlock()
+func (l *Meters) Inputs() []InputStatus {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
 	byRoute := map[string]InputStatus{} // two generations of a route may overlap
-	for _, meter := range n.lags.routes {
+	for _, meter := range l.routes {
 		meter.mu.Lock()
 		if !meter.refused && meter.input.Measured.After(byRoute[meter.route.Name].Measured) {
 			byRoute[meter.route.Name] = meter.input
@@ -136,69 +130,40 @@ func (n *Node) Inputs() []InputStatus {
 	return slices.Collect(maps.Values(byRoute))
 }
 
-// measureLoop measures all routes at an interval, until ctx ends.
-func (l *lagMeters) measureLoop(ctx context.Context, every time.Duration) {
+// Run measures all routes at an interval, until ctx ends. It calls collect before each round.
+func (l *Meters) Run(ctx context.Context, every time.Duration, collect func() Targets) {
 	for range wait.Poll(ctx, every) {
-		l.measureRoutes(ctx, l.collectTargets())
+		l.measureRoutes(ctx, collect())
 	}
 
 	l.measureRoutes(ctx, nil)
 }
 
-// collectTargets returns the partitions to measure, by route.
-func (l *lagMeters) collectTargets() map[runtimeKey][]lagTarget {
-	node := l.node
-	out := map[runtimeKey][]lagTarget{}
-	routes := map[runtimeKey]Route{}
-	add := func(r Route, target lagTarget) {
-		key := runtimeKey{uid: r.UID, generation: r.Generation}
-		out[key], routes[key] = append(out[key], target), r
-	}
-
-	node.mu.Lock()
-	for _, desired := range node.desired {
-		r, ok := node.routes[desired.Route]
-		view := node.views[partitionKey{desired.Route, desired.Partition.ID}]
-		if ok && view != nil {
-			add(r, lagTarget{partition: desired.Partition, view: view, measurement: view.startMeasurement()})
-		}
-	}
-
-	node.mu.Unlock()
-
+// measureRoutes starts a measurement of each route that has none running. It closes the
+// meters of all other routes.
+func (l *Meters) measureRoutes(ctx context.Context, targets Targets) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, i := range l.idle {
-		add(i.Route, lagTarget{partition: i.Partition, state: i.State})
-	}
 
-	for key, r := range routes {
+	for key, wanted := range targets {
 		if l.routes[key] == nil {
-			l.routes[key] = &lagMeter{
-				meters: l, route: r, stored: map[string]storedPosition{},
-				input: InputStatus{Route: r.Name, Measured: time.Now(), RetainedLog: -1},
+			l.routes[key] = &meter{
+				cfg: &l.cfg, route: wanted.route, stored: map[string]storedPosition{},
+				input: InputStatus{Route: wanted.route.Name, Measured: time.Now(), RetainedLog: -1},
 			}
 		}
 	}
 
-	return out
-}
-
-// measureRoutes starts a measurement of each route that has none running. It closes the
-// meters of all other routes.
-func (l *lagMeters) measureRoutes(ctx context.Context, targets map[runtimeKey][]lagTarget) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for key, meter := range l.routes {
-		list, wanted := targets[key]
-		if !wanted {
+		list := targets[key].list
+		if list == nil {
 			delete(l.routes, key)
-			l.node.engine.panics.survive(meter.close)
+			l.cfg.Survive(meter.close)
 			continue
 		}
 
 		if meter.tryStart(list) {
-			go l.node.engine.panics.survive(func() {
+			go l.cfg.Survive(func() {
 				defer meter.finishMeasurement()
 				meter.measureLag(ctx, list)
 			})
@@ -208,14 +173,14 @@ func (l *lagMeters) measureRoutes(ctx context.Context, targets map[runtimeKey][]
 
 // tryStart reserves the meter for one measurement. It forgets partitions that are no longer
 // idle.
-func (m *lagMeter) tryStart(list []lagTarget) bool {
+func (m *meter) tryStart(list []Target) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	idle := map[string]lease.PartitionStatus{}
 	for _, target := range list {
-		if status, ok := m.status[target.partition.ID]; ok && target.view == nil {
-			status.State = target.state
-			idle[target.partition.ID] = status
+		if status, ok := m.status[target.Partition.ID]; ok && target.View == nil {
+			status.State = target.State
+			idle[target.Partition.ID] = status
 		}
 	}
 
@@ -228,7 +193,7 @@ func (m *lagMeter) tryStart(list []lagTarget) bool {
 	return true
 }
 
-func (m *lagMeter) finishMeasurement() {
+func (m *meter) finishMeasurement() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.busy = false
@@ -237,7 +202,7 @@ func (m *lagMeter) finishMeasurement() {
 	}
 }
 
-func (m *lagMeter) close() {
+func (m *meter) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.closed = true
@@ -246,7 +211,7 @@ func (m *lagMeter) close() {
 	}
 }
 
-func (m *lagMeter) closeSource() {
+func (m *meter) closeSource() {
 	if source := m.source; source != nil {
 		m.source = nil
 		_ = source.Close()
@@ -255,10 +220,10 @@ func (m *lagMeter) closeSource() {
 
 // measureLag measures once. On failure, the last value remains. It is still a lower bound as long as
 // nothing reads the partition.
-func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
+func (m *meter) measureLag(ctx context.Context, list []Target) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	log := m.meters.node.cfg.Log.With("route", m.route.Name)
+	log := m.cfg.Log.With("route", m.route.Name)
 
 	source, err := m.openSource()
 	if source == nil || err != nil {
@@ -274,7 +239,7 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 		log.Debug("retained log not measured", "error", err)
 	}
 
-	if err := m.readSyncTables(ctx, list[0].view); err != nil { // a sync has one partition
+	if err := m.readSyncTables(ctx, list[0].View); err != nil { // a sync has one partition
 		log.Debug("tables of the sync not read", "error", err)
 	}
 
@@ -300,21 +265,21 @@ func (m *lagMeter) measureLag(ctx context.Context, list []lagTarget) {
 	m.mu.Unlock()
 
 	for i, target := range list {
-		if target.view != nil {
-			target.view.setBacklog(target.measurement, backlogs[i])
+		if target.View != nil {
+			target.View.SetBacklog(target.Measurement, backlogs[i])
 			continue
 		}
 
 		m.mu.Lock()
-		m.status[target.partition.ID] = lease.PartitionStatus{
-			Route: m.route.Name, Partition: target.partition.ID, State: target.state,
-			Position: positionText(from[i].Position), Lag: backlogs[i].Count, LagSince: backlogs[i].Since,
+		m.status[target.Partition.ID] = lease.PartitionStatus{
+			Route: m.route.Name, Partition: target.Partition.ID, State: target.State,
+			Position: assembly.PositionText(from[i].Position), Lag: backlogs[i].Count, LagSince: backlogs[i].Since,
 		}
 		m.mu.Unlock()
 	}
 }
 
-func (m *lagMeter) measureRetainedLog(ctx context.Context) error {
+func (m *meter) measureRetainedLog(ctx context.Context) error {
 	holder, ok := connectors.As[connectors.LogHolder](m.source)
 	if !ok || time.Since(m.retainedAt) < retainedInterval {
 		return nil
@@ -334,10 +299,9 @@ func (m *lagMeter) measureRetainedLog(ctx context.Context) error {
 
 // openSource creates the source at the first measurement. It returns nil if the source
 // doesn't support measurements.
-func (m *lagMeter) openSource() (connectors.Backlogger, error) {
+func (m *meter) openSource() (connectors.Backlogger, error) {
 	if m.source == nil {
-		cfg := &m.meters.node.cfg
-		source, err := cfg.Registry.Source(m.route.Spec, cfg.Env)
+		source, err := m.cfg.Registry.Source(m.route.Spec, m.cfg.Env)
 		if err != nil {
 			return nil, err
 		}
@@ -358,31 +322,31 @@ func (m *lagMeter) openSource() (connectors.Backlogger, error) {
 
 // findPositions returns the durable positions. Running partitions know theirs, the others are
 // read from the store. Partitions with an unknown position are omitted.
-func (m *lagMeter) findPositions(ctx context.Context, list []lagTarget) (known []lagTarget, from []connectors.Committed) {
+func (m *meter) findPositions(ctx context.Context, list []Target) (known []Target, from []connectors.Committed) {
 	m.forgetMoved(list)
 
-	var missing []lagTarget
+	var missing []Target
 	for _, target := range list {
-		if target.currentRecord() == nil && time.Since(m.stored[target.partition.ID].loaded) > positionMaxAge {
+		if target.currentRecord() == nil && time.Since(m.stored[target.Partition.ID].loaded) > positionMaxAge {
 			missing = append(missing, target)
 		}
 	}
 
 	if len(missing) > 0 {
 		if err := m.loadPositions(ctx, missing); err != nil {
-			m.meters.node.cfg.Log.Debug("positions not read, so their lag is unknown", "route", m.route.Name, "error", err)
+			m.cfg.Log.Debug("positions not read, so their lag is unknown", "route", m.route.Name, "error", err)
 		}
 	}
 
 	for _, target := range list {
-		at, ok := m.stored[target.partition.ID].position, m.stored[target.partition.ID].known
+		at, ok := m.stored[target.Partition.ID].position, m.stored[target.Partition.ID].known
 		if rec := target.currentRecord(); rec != nil {
 			at, ok = rec.Position, true
 		}
 
 		if ok {
 			known = append(known, target)
-			from = append(from, connectors.Committed{Partition: connectorPartition(target.partition), Position: at})
+			from = append(from, connectors.Committed{Partition: target.Partition, Position: at})
 		}
 	}
 
@@ -391,47 +355,38 @@ func (m *lagMeter) findPositions(ctx context.Context, list []lagTarget) (known [
 
 // forgetMoved removes the stored positions that a run may have moved: on this node, on another one, or
 // between two measurements.
-func (m *lagMeter) forgetMoved(list []lagTarget) {
+func (m *meter) forgetMoved(list []Target) {
 	kept := map[string]storedPosition{}
 	for _, target := range list {
-		if last, ok := m.stored[target.partition.ID]; ok && last.state == target.state && target.currentRecord() == nil {
-			kept[target.partition.ID] = last
+		if last, ok := m.stored[target.Partition.ID]; ok && last.state == target.State && target.currentRecord() == nil {
+			kept[target.Partition.ID] = last
 		}
 	}
 
 	m.stored = kept
 }
 
-// currentRecord returns the last committed record of a run, or nil before its first claim.
-func (t lagTarget) currentRecord() *checkpoint.Record {
-	if t.view == nil {
-		return nil
-	}
-
-	return t.view.stats.Record()
-}
-
 // loadPositions reads positions from the route's store, the oldest first. If the time is too short for all
 // of them, the next measurement continues.
-func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
-	slices.SortStableFunc(list, func(a, b lagTarget) int {
-		return m.stored[a.partition.ID].loaded.Compare(m.stored[b.partition.ID].loaded)
+func (m *meter) loadPositions(ctx context.Context, list []Target) error {
+	slices.SortStableFunc(list, func(a, b Target) int {
+		return m.stored[a.Partition.ID].loaded.Compare(m.stored[b.Partition.ID].loaded)
 	})
 
 	// If the store doesn't answer, ask again after positionMaxAge, not at each measurement.
 	postponed := list
 	defer func() {
 		for _, target := range postponed {
-			last := m.stored[target.partition.ID]
-			last.state, last.loaded = target.state, time.Now()
-			m.stored[target.partition.ID] = last
+			last := m.stored[target.Partition.ID]
+			last.state, last.loaded = target.State, time.Now()
+			m.stored[target.Partition.ID] = last
 		}
 	}()
 
-	cfg := &m.meters.node.cfg
+	cfg := m.cfg
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout/2)
 	defer cancel()
-	store, closeStore, err := OpenStore(ctx, cfg.Registry, m.route.Spec, cfg.Env, cfg.Coordinator, cfg.Keys)
+	store, closeStore, err := assembly.OpenStore(ctx, cfg.Registry, m.route.Spec, cfg.Env, cfg.Coordinator, cfg.Keys)
 	if err != nil {
 		return fmt.Errorf("open checkpoint store: %w", err)
 	}
@@ -439,14 +394,14 @@ func (m *lagMeter) loadPositions(ctx context.Context, list []lagTarget) error {
 	defer func() { _ = closeStore() }()
 
 	for _, target := range list {
-		id := target.partition.ID
-		key := checkpoint.Key{Cluster: cfg.ClusterName, RouteUID: m.route.UID, Partitioning: partitioning, Partition: id, Leg: connectors.LegOut}
+		id := target.Partition.ID
+		key := checkpoint.Key{Cluster: cfg.ClusterName, RouteUID: m.route.UID, Partitioning: assembly.Partitioning, Partition: id, Leg: connectors.LegOut}
 		rec, err := store.Load(staleread.Allow(ctx), key.String())
 		if err != nil && !errors.Is(err, checkpoint.ErrNotFound) {
 			return err
 		}
 
-		m.stored[id] = storedPosition{position: rec.Position, known: true, state: target.state, loaded: time.Now()}
+		m.stored[id] = storedPosition{position: rec.Position, known: true, state: target.State, loaded: time.Now()}
 		postponed = nil
 	}
 

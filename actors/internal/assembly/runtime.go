@@ -1,4 +1,11 @@
-package actors
+// Package assembly opens the parts of a route, for the partitions of a node and for replays.
+//
+// A Runtime has what all runs of one generation share: the source, the stages of the steps, the sinks, the dlqs and
+// the stores. A Pool builds it for the first partition, and closes it after the last one. Each run then opens its
+// own writers (OpenLeg), chains of steps and branches from it, and gives them to the package pipeline.
+//
+// The package knows nothing of actors, leases or epochs. Its callers claim the records.
+package assembly
 
 import (
 	"cmp"
@@ -6,7 +13,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"sync"
 
 	"github.com/mqbridge/mqb/actors/pipeline"
@@ -20,58 +26,59 @@ import (
 	"github.com/mqbridge/mqb/internal/step/sparecpu"
 	"github.com/mqbridge/mqb/internal/step/steppath"
 	"github.com/mqbridge/mqb/internal/tracing"
+	"github.com/mqbridge/mqb/lease"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
-func formatNumber(n int64) string { return strconv.FormatInt(n, 10) }
-
-// runtime holds what the partitions of one route generation share on this node: clients and
+// Runtime holds what the partitions of one route generation share on this node: clients and
 // stores. The first partition creates it, the last one closes it.
-type runtime struct {
-	// key has the generation of spec. The claim of a run may be of a later one, see finishOlderPromise.
-	key     runtimeKey
-	spec    *route.Spec
-	source  connectors.Source
-	stages  []connectors.Stage // before the output
+type Runtime struct {
+	// Key has the generation of Spec. A run that finishes an older promise has the claim of a later one.
+	Key     Key
+	Spec    *route.Spec
+	Source  connectors.Source
+	Stages  []connectors.Stage // before the output
 	workers int                // number of concurrent middleware chains
 	share   *sparecpu.Share    // of the node's CPUs
-	legs    []*legRuntime      // one for each of spec.Outputs
-	output  *branchRuntime     // nil if the output isn't composed
-	store   checkpoint.Store   // of the route's record
-	// stores starts with the store of the legs that keep no record themselves, followed by those of the others.
-	stores    []checkpoint.Store
-	inference route.Inference
-	varies    bool            // see pipeline.Config
+	Legs    []*Leg             // one for each of Spec.Outputs
+	Output  *Branch            // nil if the output isn't composed
+	Store   checkpoint.Store   // of the route's record
+	// Stores starts with the store of the legs that keep no record themselves, followed by the stores of the other legs.
+	Stores    []checkpoint.Store
+	Inference route.Inference
+	Varies    bool            // see pipeline.Config
 	tracer    *tracing.Tracer // nil without traces
 
-	loggedRounding *roundedValues // counts partitions; copies of the runtime share it
+	loggedRounding *RoundedValues // counts partitions; copies of the runtime share it
 
-	// deadLetters takes records that are refused before the output.
-	deadLetters deadLetterSink
-	entries     []replayEntry // in the order of the route
-	close       func()
+	// DeadLetters takes records that are refused before the output.
+	DeadLetters DeadLetterSink
+	Entries     []Entry // in the order of the route
+
+	// Close is only for the caller of Pool.Build. It may be called several times.
+	Close func()
 }
 
-// legRuntime is one output of a route.
-type legRuntime struct {
+// Leg is one output of a route.
+type Leg struct {
 	route.OutputLeg
-	sink         connectors.Sink
-	writePolicy  connectors.WritePolicy
-	deadLetters  deadLetterSink
-	store        checkpoint.Store
-	skipsNothing bool
+	Sink         connectors.Sink
+	WritePolicy  connectors.WritePolicy
+	deadLetters  DeadLetterSink
+	Store        checkpoint.Store
+	SkipsNothing bool
 	isOrdered    bool
 	passesTurns  bool
-	choiceKeys   []string // of the switches above it
-	traced       *tracing.Endpoint
+	ChoiceKeys   []string // of the switches above it
+	Traced       *tracing.Endpoint
 }
 
-// branchRuntime is a part of a composed output.
-type branchRuntime struct {
-	stages         []connectors.Stage
+// Branch is a part of a composed output.
+type Branch struct {
+	Stages         []connectors.Stage
 	entries        pipeline.Entries
-	leg            *legRuntime // nil if the branch leads to others
+	leg            *Leg // nil if the branch leads to others
 	request        connectors.Sink
 	requestPolicy  connectors.WritePolicy
 	requestLeg     string // gives the requests their own ids
@@ -79,53 +86,67 @@ type branchRuntime struct {
 	answersCaller  bool
 	hasRequestDLQ  bool
 	forwardsStatus bool           // see pipeline.Branch
-	deadLetters    deadLetterSink // zero for that of the route
+	deadLetters    DeadLetterSink // zero for the route's dlq
 	sharesDLQ      bool           // with another branch of a fanout
 	choiceKey      string
 	varies         bool
 	choose         func(batch *message.Batch, i int) (int, error)
 	newRouter      func(*slog.Logger) *changes.Router // nil for a leg
-	to             []*branchRuntime
+	To             []*Branch
 }
 
-type runtimeKey struct {
-	uid        string
-	generation uint64
+// Key identifies a runtime on its node.
+type Key struct {
+	UID        string
+	Generation uint64
 	secrets    route.SecretsVersion
 }
 
-type runtimes struct {
+// Config has what the runtimes of a node are built from.
+type Config struct {
+	Registry *connectors.Registry
+	Env      connectors.Env
+	// Coordinator and Keys are used if a route keeps its positions there.
+	Coordinator lease.Coordinator
+	Keys        lease.Keys
+	Log         *slog.Logger
+	// Fallback is the dlq of the steps that have none. Only a replay may have it.
+	Fallback connectors.Sink
+}
+
+// Pool builds runtimes, and shares each among the partitions that use it. It is safe for concurrent use.
+type Pool struct {
+	// Turns divides the CPUs among pure steps. It may be replaced before the first runtime is built.
+	Turns   *sparecpu.Turns
 	cfg     Config
 	flushes sync.Map // see flushTraces
-	turns   *sparecpu.Turns
-	// fallback is the dlq of the steps that have none. Only a replay may have it.
-	fallback deadLetterSink
 
 	mu   sync.Mutex
-	open map[runtimeKey]*runtimeEntry
+	open map[Key]*runtimeEntry
 }
 
 type runtimeEntry struct {
 	// buildTurn holds one token while a partition builds the runtime for all others. The
 	// others can be stopped while they wait for it.
 	buildTurn chan struct{}
-	rt        *runtime
+	rt        *Runtime
 	refs      int
 }
 
-func newRuntimes(cfg Config) *runtimes {
-	return &runtimes{cfg: cfg, turns: sparecpu.NewTurns(sparecpu.CPUs), open: map[runtimeKey]*runtimeEntry{}}
+// NewPool returns an empty pool. The caller closes it.
+func NewPool(cfg Config) *Pool {
+	return &Pool{cfg: cfg, Turns: sparecpu.NewTurns(sparecpu.CPUs), open: map[Key]*runtimeEntry{}}
 }
 
-// acquire returns the runtime of a route generation and a function that releases it. It reads the route's
+// Acquire returns the runtime of a route generation and a function that releases it. It reads the route's
 // secrets again. New ones get a new runtime, while the partitions that still run keep theirs.
-func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, spec *route.Spec) (*runtime, func(), error) {
+func (rs *Pool) Acquire(ctx context.Context, uid string, generation uint64, spec *route.Spec) (*Runtime, func(), error) {
 	spec, err := connectors.WithSecrets(spec)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	key := runtimeKey{uid, generation, spec.SecretsVersion()}
+	key := Key{uid, generation, spec.SecretsVersion()}
 	rs.mu.Lock()
 	entry := rs.open[key]
 	if entry == nil {
@@ -145,7 +166,7 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 
 		rs.mu.Unlock()
 		if last && entry.rt != nil {
-			entry.rt.close()
+			entry.rt.Close()
 		}
 	}
 	if err := wait.Send(ctx, entry.buildTurn, struct{}{}); err != nil {
@@ -155,32 +176,37 @@ func (rs *runtimes) acquire(ctx context.Context, uid string, generation uint64, 
 
 	defer func() { <-entry.buildTurn }()
 	if entry.rt == nil {
-		rt, err := rs.buildRuntime(ctx, spec)
+		rt, err := rs.Build(ctx, spec)
 		if err != nil {
 			release()
 			return nil, nil, err
 		}
 
-		rt.key, entry.rt = key, rt
+		rt.Key, entry.rt = key, rt
 	}
 
 	return entry.rt, sync.OnceFunc(release), nil
 }
 
-func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtime, error) {
-	b := runtimeBuilder{cfg: &rs.cfg, fallback: rs.fallback, rt: &runtime{loggedRounding: new(roundedValues), spec: spec, share: rs.turns.NewShare()}}
-	b.rt.close = sync.OnceFunc(func() {
+// Build opens a runtime that isn't shared. The caller closes it.
+func (rs *Pool) Build(ctx context.Context, spec *route.Spec) (*Runtime, error) {
+	b := runtimeBuilder{cfg: &rs.cfg, rt: &Runtime{loggedRounding: new(RoundedValues), Spec: spec, share: rs.Turns.NewShare()}}
+	if rs.cfg.Fallback != nil {
+		b.fallback = DeadLetterSink{Sink: rs.cfg.Fallback, endpoint: new(route.Endpoint)}
+	}
+
+	b.rt.Close = sync.OnceFunc(func() {
 		rs.flushTraces(b.rt.tracer)
 		b.closeAll()
 	})
 
 	if err := panics.Guard(func() error { return b.openRoute(ctx) })(); err != nil {
-		b.rt.close()
+		b.rt.Close()
 		return nil, err
 	}
 
 	b.rt.nameEntries()
-	b.rt.output.walk(b.rt.markSharedDLQs)
+	b.rt.Output.walk(b.rt.markSharedDLQs)
 
 	return b.rt, nil
 }
@@ -188,11 +214,11 @@ func (rs *runtimes) buildRuntime(ctx context.Context, spec *route.Spec) (*runtim
 // runtimeBuilder opens a runtime, and closes what it has opened in reverse.
 type runtimeBuilder struct {
 	cfg    *Config
-	rt     *runtime
+	rt     *Runtime
 	opened []interface{ Close() error }
 	names  []string // of uniqueName
-	// fallback is that of runtimes.
-	fallback deadLetterSink
+	// fallback is the dlq of the steps that have none. It is zero without Config.Fallback.
+	fallback DeadLetterSink
 	// traceStep has the settings of the traces, if the route has any.
 	traceStep *route.Middleware
 }
@@ -214,41 +240,41 @@ func keep[T interface{ Close() error }](b *runtimeBuilder, opened T, err error) 
 
 func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	rt, registry, env := b.rt, b.cfg.Registry, b.cfg.Env
-	source, err := registry.Source(rt.spec, env)
-	if rt.source, err = keep(b, source, err); err != nil {
+	source, err := registry.Source(rt.Spec, env)
+	if rt.Source, err = keep(b, source, err); err != nil {
 		return cause.At(cause.Input, err)
 	}
 
-	dlq := rt.spec.DeadLetters()
-	for _, side := range [][]route.Middleware{rt.spec.Input.Middlewares, rt.spec.Output.Middlewares} {
+	dlq := rt.Spec.DeadLetters()
+	for _, side := range [][]route.Middleware{rt.Spec.Input.Middlewares, rt.Spec.Output.Middlewares} {
 		stages, err := b.openStages(side, dlq)
 		if err != nil {
 			return cause.At(cause.Step, err)
 		}
 
-		rt.stages = append(rt.stages, stages...)
+		rt.Stages = append(rt.Stages, stages...)
 	}
 
-	rt.workers, rt.inference = registry.Workers(rt.spec), route.Infer(rt.spec, registry)
-	rt.varies = route.VariesAt(rt.spec, []*route.Endpoint{&rt.spec.Output}, registry)
-	if rt.deadLetters, err = b.openDeadLetters(dlq); err != nil {
+	rt.workers, rt.Inference = registry.Workers(rt.Spec), route.Infer(rt.Spec, registry)
+	rt.Varies = route.VariesAt(rt.Spec, []*route.Endpoint{&rt.Spec.Output}, registry)
+	if rt.DeadLetters, err = b.openDeadLetters(dlq); err != nil {
 		return err
 	}
 
-	outputs := rt.spec.Outputs()
+	outputs := rt.Spec.Outputs()
 	for _, output := range outputs {
-		leg := &legRuntime{OutputLeg: output, writePolicy: registry.WritePolicy(rt.spec, output), isOrdered: output.IsOrdered(rt.spec, registry)}
-		sink, err := registry.Sink(rt.spec, output, env)
-		if leg.sink, err = keep(b, sink, err); err != nil {
-			return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.shownName()})
+		leg := &Leg{OutputLeg: output, WritePolicy: registry.WritePolicy(rt.Spec, output), isOrdered: output.IsOrdered(rt.Spec, registry)}
+		sink, err := registry.Sink(rt.Spec, output, env)
+		if leg.Sink, err = keep(b, sink, err); err != nil {
+			return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.ShownName()})
 		}
 
 		if leg.deadLetters, err = b.openDeadLetters(leg.DeadLetters()); err != nil {
 			return err
 		}
 
-		leg.traced = b.traceOutput(output, output.Name)
-		rt.legs = append(rt.legs, leg)
+		leg.Traced = b.traceOutput(output, output.Name)
+		rt.Legs = append(rt.Legs, leg)
 	}
 
 	if err := b.openStores(ctx); err != nil {
@@ -256,7 +282,7 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 	}
 
 	if outputs[0].Through != nil {
-		if rt.output, err = b.openBranch(&rt.spec.Output, nil); err != nil {
+		if rt.Output, err = b.openBranch(&rt.Spec.Output, nil); err != nil {
 			return err
 		}
 	}
@@ -268,33 +294,33 @@ func (b *runtimeBuilder) openRoute(ctx context.Context) (err error) {
 // other records are in the route's store.
 func (b *runtimeBuilder) openStores(ctx context.Context) (err error) {
 	rt := b.rt
-	store, err := openStore(ctx, b.cfg.Registry, rt.spec, b.cfg.Env, b.cfg.Coordinator, b.cfg.Keys)
-	if rt.store, err = keep(b, store, err); err != nil {
+	store, err := openStore(ctx, b.cfg.Registry, rt.Spec, b.cfg.Env, b.cfg.Coordinator, b.cfg.Keys)
+	if rt.Store, err = keep(b, store, err); err != nil {
 		return err
 	}
 
-	rt.stores = []checkpoint.Store{rt.store}
-	for _, leg := range rt.legs {
-		leg.store = rt.store
-		if tx, ok := leg.sink.(connectors.TxSink); ok {
-			if leg.store, err = tx.Store(ctx); err != nil {
-				return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.shownName()})
+	rt.Stores = []checkpoint.Store{rt.Store}
+	for _, leg := range rt.Legs {
+		leg.Store = rt.Store
+		if tx, ok := leg.Sink.(connectors.TxSink); ok {
+			if leg.Store, err = tx.Store(ctx); err != nil {
+				return cause.Mark(err, cause.Cause{Side: cause.Output, Leg: leg.ShownName()})
 			}
 
-			rt.stores = append(rt.stores, leg.store)
+			rt.Stores = append(rt.Stores, leg.Store)
 		}
 	}
 
-	if rt.legs[0].Through == nil {
-		rt.store = rt.legs[0].store
+	if rt.Legs[0].Through == nil {
+		rt.Store = rt.Legs[0].Store
 	}
 
 	return nil
 }
 
-// storeSide returns the part of the route that keeps its record.
-func (rt *runtime) storeSide() cause.Side {
-	if _, isOwnStore := rt.legs[0].sink.(connectors.TxSink); isOwnStore && rt.output == nil {
+// StoreSide returns the part of the route that keeps its record.
+func (rt *Runtime) StoreSide() cause.Side {
+	if _, isOwnStore := rt.Legs[0].Sink.(connectors.TxSink); isOwnStore && rt.Output == nil {
 		return cause.Output
 	}
 
@@ -302,25 +328,25 @@ func (rt *runtime) storeSide() cause.Side {
 }
 
 // openBranch opens a part of a composed output. through lists the outputs above it.
-func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint) (branch *branchRuntime, err error) {
-	spec, registry := b.rt.spec, b.cfg.Registry
-	branch = &branchRuntime{}
-	for _, leg := range b.rt.legs {
+func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint) (branch *Branch, err error) {
+	spec, registry := b.rt.Spec, b.cfg.Registry
+	branch = &Branch{}
+	for _, leg := range b.rt.Legs {
 		if leg.Endpoint == e {
-			branch.leg, leg.skipsNothing = leg, leg.HasChoice(route.ChoiceUnstable, spec, registry)
+			branch.leg, leg.SkipsNothing = leg, leg.HasChoice(route.ChoiceUnstable, spec, registry)
 		}
 	}
 
 	path := append(slices.Clip(through), e)
 	branch.varies = route.VariesAt(spec, path, registry)
 	dlq := route.OutputLeg{Endpoint: e, Through: through}.DeadLetters()
-	if e != &b.rt.spec.Output { // those of the output run in the chains of the route
-		if branch.stages, err = b.openStages(e.Middlewares, dlq); err != nil {
+	if e != &b.rt.Spec.Output { // the steps of the output run in the chains of the route
+		if branch.Stages, err = b.openStages(e.Middlewares, dlq); err != nil {
 			return nil, err
 		}
 
 		if needsBlankFilter(spec, e, through) {
-			branch.stages = slices.Insert(branch.stages, 0, blankFilterStage)
+			branch.Stages = slices.Insert(branch.Stages, 0, blankFilterStage)
 		}
 	}
 
@@ -350,9 +376,9 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 		branch.choose = chooser.Choose
 		if route.ChoiceKindOf(spec, path, registry) == route.ChoiceStored {
 			branch.choiceKey = b.uniqueName(chooser.ConditionsKey())
-			for _, leg := range b.rt.legs {
+			for _, leg := range b.rt.Legs {
 				if slices.Contains(leg.Through, e) {
-					leg.choiceKeys = append(leg.choiceKeys, branch.choiceKey)
+					leg.ChoiceKeys = append(leg.ChoiceKeys, branch.choiceKey)
 				}
 			}
 		}
@@ -364,7 +390,7 @@ func (b *runtimeBuilder) openBranch(e *route.Endpoint, through []*route.Endpoint
 			return nil, err
 		}
 
-		branch.to = append(branch.to, to)
+		branch.To = append(branch.To, to)
 		branch.answersCaller = branch.answersCaller || way.Endpoint.SinkCapabilities().Replies || to.answersCaller
 
 		if branch.request != nil {
@@ -407,7 +433,7 @@ func checksBeforeReply(e *route.Endpoint) (replies, isChecked bool) {
 // mayPassTurns reports whether the records of other ordered legs are never the leg's own, so that it
 // may commit a position after them. In a fanout, its filter might accept them in the next run. A packed
 // message may have records from before them.
-func (l *legRuntime) mayPassTurns(types route.Types) bool {
+func (l *Leg) mayPassTurns(types route.Types) bool {
 	isChosen := slices.ContainsFunc(l.Through, func(e *route.Endpoint) bool {
 		_, chooses := e.Config.(route.Chooser)
 		return chooses
@@ -417,12 +443,12 @@ func (l *legRuntime) mayPassTurns(types route.Types) bool {
 		return ok && t.Capabilities(m.Config).Packs
 	})
 
-	return l.isOrdered && isChosen && !l.skipsNothing && !packs
+	return l.isOrdered && isChosen && !l.SkipsNothing && !packs
 }
 
 // openRequest opens the service of a request.
-func (b *runtimeBuilder) openRequest(branch *branchRuntime, service route.OutputLeg) error {
-	sink, err := b.cfg.Registry.RequestSink(*service.Endpoint, b.rt.spec, b.cfg.Env)
+func (b *runtimeBuilder) openRequest(branch *Branch, service route.OutputLeg) error {
+	sink, err := b.cfg.Registry.RequestSink(*service.Endpoint, b.rt.Spec, b.cfg.Env)
 	if branch.request, err = keep(b, sink, err); err != nil {
 		return err
 	}
@@ -433,9 +459,9 @@ func (b *runtimeBuilder) openRequest(branch *branchRuntime, service route.Output
 	}
 
 	stages, err := b.openStages(service.Endpoint.Middlewares, service.DeadLetters())
-	branch.stages = append(branch.stages, stages...)
+	branch.Stages = append(branch.Stages, stages...)
 	branch.tracedRequest = b.traceOutput(service, cmp.Or(branch.requestLeg, "request.to"))
-	branch.requestPolicy = b.cfg.Registry.WritePolicy(b.rt.spec, service)
+	branch.requestPolicy = b.cfg.Registry.WritePolicy(b.rt.Spec, service)
 	return err
 }
 
@@ -451,9 +477,9 @@ func (b *runtimeBuilder) uniqueName(name string) string {
 func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint) ([]connectors.Stage, error) {
 	var stages []connectors.Stage
 	for i := range slices.Backward(list) {
-		opened, err := b.cfg.Registry.Stages(b.rt.spec, list[i:i+1], cmp.Or(dlq, b.fallback.endpoint), b.cfg.Env)
+		opened, err := b.cfg.Registry.Stages(b.rt.Spec, list[i:i+1], cmp.Or(dlq, b.fallback.endpoint), b.cfg.Env)
 		for _, stage := range opened {
-			listed := listedStage{Stage: stage, middleware: &list[i]}
+			listed := ListedStage{Stage: stage, Middleware: &list[i]}
 			if isPure(list[i].Capabilities()) {
 				listed.share = b.rt.share
 			}
@@ -469,33 +495,33 @@ func (b *runtimeBuilder) openStages(list []route.Middleware, dlq *route.Endpoint
 	return stages, nil
 }
 
-func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (deadLetterSink, error) {
+func (b *runtimeBuilder) openDeadLetters(e *route.Endpoint) (DeadLetterSink, error) {
 	if e == nil {
 		return b.fallback, nil
 	}
 
-	sink, err := b.cfg.Registry.DeadLetterSink(*e, b.rt.spec, b.cfg.Env)
+	sink, err := b.cfg.Registry.DeadLetterSink(*e, b.rt.Spec, b.cfg.Env)
 	if sink, err = keep(b, sink, err); err != nil {
-		return deadLetterSink{}, cause.At(cause.DeadLetters, fmt.Errorf("dlq: %w", err))
+		return DeadLetterSink{}, cause.At(cause.DeadLetters, fmt.Errorf("dlq: %w", err))
 	}
 
 	stages, err := b.openStages(e.Middlewares, nil)
-	return deadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
+	return DeadLetterSink{Sink: sink, endpoint: e, stages: stages}, err
 }
 
-// close closes runtimes that are still in use by attempts that never ended, and waits for the last spans.
-func (rs *runtimes) close() {
-	defer rs.awaitFlushes()
+// Close closes runtimes that are still in use by attempts that never ended, and waits for the last spans.
+func (rs *Pool) Close() {
+	defer rs.AwaitFlushes()
 
 	rs.mu.Lock()
 	open := rs.open
-	rs.open = map[runtimeKey]*runtimeEntry{}
+	rs.open = map[Key]*runtimeEntry{}
 	rs.mu.Unlock()
 	for _, entry := range open {
 		select {
 		case entry.buildTurn <- struct{}{}:
 			if entry.rt != nil {
-				entry.rt.close()
+				entry.rt.Close()
 			}
 
 			<-entry.buildTurn
@@ -504,22 +530,22 @@ func (rs *runtimes) close() {
 	}
 }
 
-// deadLetterSink is a dlq. Its zero value is a route without one.
-type deadLetterSink struct {
+// DeadLetterSink is a dlq. Its zero value is a route without one.
+type DeadLetterSink struct {
 	connectors.Sink
 	endpoint *route.Endpoint
 	stages   []connectors.Stage
-	entries  pipeline.Entries // of runtime.stages, in the dlq of the route
+	Entries  pipeline.Entries // of Runtime.Stages, in the dlq of the route
 }
 
-// newLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
-func (d deadLetterSink) newLetters(claim connectors.Claim) *pipeline.DeadLetters {
+// NewLetters returns the DeadLetters of a run. They open the dlq when the first letter arrives.
+func (d DeadLetterSink) NewLetters(claim connectors.Claim) *pipeline.DeadLetters {
 	if d.Sink == nil {
 		return nil
 	}
 
-	claim = withOwnCalls(claim)
-	return &pipeline.DeadLetters{Gate: claim.Gate, Unfenced: claim.Unfenced, Stages: d.stages, Endpoint: d.endpoint, Replayable: d.isReplayable(), RouteEntries: d.entries, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
+	claim = WithOwnCalls(claim)
+	return &pipeline.DeadLetters{Gate: claim.Gate, Unfenced: claim.Unfenced, Stages: d.stages, Endpoint: d.endpoint, Replayable: d.isReplayable(), RouteEntries: d.Entries, Open: func(ctx context.Context) (connectors.PlainWriter, error) {
 		claim.Leg, claim.Record = connectors.LegDeadLetters, checkpoint.Record{}
 		return connectors.OpenPlain[connectors.PlainWriter](ctx, d.Sink, claim, d.endpoint.Type+" cannot take dead letters", "use another endpoint for the dlq")
 	}}

@@ -1,4 +1,4 @@
-package actors
+package assembly
 
 import (
 	"fmt"
@@ -14,14 +14,14 @@ import (
 // maxRoundedColumns bounds the memory and the series of a metric, since the input may control the names.
 const maxRoundedColumns = 200
 
-// roundedValues counts the values that outputs have rounded without on_inexact, by column. The zero value
+// RoundedValues counts the values that outputs have rounded without on_inexact, by column. The zero value
 // is ready to use, and safe for concurrent use.
-type roundedValues struct {
+type RoundedValues struct {
 	mu     sync.Mutex
 	counts map[string]int64
 }
 
-func (r *roundedValues) add(column string) (isFirst bool) {
+func (r *RoundedValues) add(column string) (isFirst bool) {
 	column = strings.ToValidUTF8(column, "") // it becomes a label
 
 	r.mu.Lock()
@@ -40,16 +40,17 @@ func (r *roundedValues) add(column string) (isFirst bool) {
 	return len(r.counts) > known
 }
 
-func (r *roundedValues) snapshot() map[string]int64 {
+// Snapshot returns a copy of the counts.
+func (r *RoundedValues) Snapshot() map[string]int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	return maps.Clone(r.counts)
 }
 
-// newRoundingReport returns connectors.Claim.Rounded for a partition. Of all partitions of the route on this
+// NewRoundingReport returns connectors.Claim.Rounded for a partition. Of all partitions of the route on this
 // node, only the first one logs a column.
-func (rt *runtime) newRoundingReport(partition *roundedValues, log *slog.Logger) func(column string) {
+func (rt *Runtime) NewRoundingReport(partition *RoundedValues, log *slog.Logger) func(column string) {
 	return func(column string) {
 		if partition.add(column) && rt.loggedRounding.add(column) {
 			log.Warn(fmt.Sprintf("values of %q are rounded: they have more digits than the output can store", column), "column", column, logging.Surprise)
