@@ -6,10 +6,14 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/step/steppath"
+	"github.com/mqbridge/mqb/internal/text/fieldpath"
+	"github.com/mqbridge/mqb/middleware/internal/aggregate"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"
 )
@@ -28,7 +32,7 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 
 				capabilities := route.MiddlewareCapabilities{Shape: route.ShapeMap, Edits: true, Varies: true, Remembers: true,
 					ReadsFields: true, Serial: true, Stateful: place == state.Memory, Local: place == state.Local}
-				if c.OnError == aggregateDrop {
+				if c.OnError == aggregate.OnErrorDrop {
 					capabilities.Shape, capabilities.Drops = route.ShapeDrop, true
 				}
 
@@ -38,25 +42,11 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 		},
 		NeedsPayload: func(config any) bool {
 			c := config.(*AggregateConfig)
-			return c.OnError == "fail" && !slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool { return e.path == nil })
+			return c.OnError == "fail" && !slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool { return e.compiled.Path == nil })
 		},
 		New: func(config any, site connectors.Site) (connectors.Stage, error) {
 			c := config.(*AggregateConfig)
-			scope, watchesWriters := site.Spec.StateScope(c), keepsLastWrite(site.Spec, c)
-			if site.Spec.WritesCSV() {
-				c = c.compileForRows()
-			}
-
-			url := c.Store
-			if url == "" {
-				most := cmp.Or(c.MaxKeys, math.MaxInt32)
-				url = "memory://?max_keys=" + strconv.Itoa(most)
-			}
-
-			stage := newAggregateStage(c, url, scope, site, open)
-			stage.watchesWriters = watchesWriters
-
-			return stage, nil
+			return aggregate.NewStage(c.compileFor(site), open.aggregateStores(c, site), site), nil
 		},
 		OwnState: func(config any, site connectors.Site) []connectors.StateServer {
 			return state.Servers(config.(*AggregateConfig).Store, storeOptions(aggregatePrefix, site))
@@ -64,13 +54,26 @@ func aggregateType(open StateOpener) connectors.MiddlewareType {
 	}
 }
 
-// The values of on_error.
-const (
-	aggregateDrop = "drop"
-	aggregateSkip = "skip"
-)
+// aggregateStores returns the stores of an aggregate, which open when its first run begins.
+func (open StateOpener) aggregateStores(c *AggregateConfig, site connectors.Site) aggregate.Stores {
+	url := c.Store
+	if url == "" {
+		most := cmp.Or(c.MaxKeys, math.MaxInt32)
+		url = "memory://?max_keys=" + strconv.Itoa(most)
+	}
 
-// AggregateConfig configures aggregate. Its top-level keys form one entry, which works like those in the list.
+	stores := aggregate.Stores{States: open.newStore(url, aggregatePrefix, site), DefaultTable: storeOptions(aggregatePrefix, site).Table}
+	if place, _ := state.Parse(url); place == state.Memory {
+		name, _, _ := strings.Cut(url, "?")
+		stores.Results = open.newStore(name+"/results/"+site.Spec.Name+"?max_keys=65536", "", site)
+	} else {
+		stores.Results, stores.IsAtomic = stores.States, state.IsAtomic(url)
+	}
+
+	return stores
+}
+
+// AggregateConfig configures aggregate. Its top-level keys form one entry, which works like the entries in the list.
 type AggregateConfig struct {
 	AggregateEntry
 	Entries     []AggregateEntry `yaml:"entries" doc:"A list of {key, fields, expression, into, output, emit}, for several aggregates."`
@@ -86,13 +89,26 @@ type AggregateConfig struct {
 	time    *route.Template
 }
 
+// compileFor returns what the stage needs of the validated configuration.
+func (c *AggregateConfig) compileFor(site connectors.Site) *aggregate.Config {
+	spec := site.Spec
+
+	return &aggregate.Config{
+		Entries: lists.Map(c.entries, func(e *AggregateEntry) *aggregate.Entry { return e.compileFor(spec) }),
+		Store:   c.Store, Time: c.Time, OnError: c.OnError, ExactSums: c.ExactSums, ReadOnly: c.ReadOnly,
+
+		TimeTemplate: c.time, Bodiless: jsonfield.Bodiless(site.HasCallers() && !c.readsFields()), StateNames: c.States(),
+		Scope: spec.StateScope(c), WatchesWriters: keepsLastWrite(spec, c),
+	}
+}
+
 // readsFields reports whether it needs a field of the payload. To its expressions, the state is a field too.
 func (c *AggregateConfig) readsFields() bool {
 	return c.time != nil || slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool {
 		named := steppath.ReadBy(AggregateEntry{Key: e.Key, Expression: e.Expression, Output: e.Output}).Fields
 
 		return slices.ContainsFunc(named, func(name string) bool { return name != "state" }) ||
-			slices.ContainsFunc(e.fields, func(f aggregateField) bool { return f.value != nil })
+			slices.ContainsFunc(e.compiled.Fields, func(f aggregate.Field) bool { return f.ReadsPayload() })
 	})
 }
 
@@ -105,11 +121,7 @@ type AggregateEntry struct {
 	Output     string            `yaml:"output" template:"literal" doc:"An expression for the result. The default is the state itself."`
 	Emit       string            `yaml:"emit" default:"updated" enum:"updated|previous" doc:"updated: the result includes this message. previous: it doesn't."`
 
-	key                *route.Template
-	path               payloadPath
-	fields             []aggregateField
-	expression, output *route.Expression
-	inRows             bool // see compileForRows
+	compiled aggregate.Entry
 }
 
 // Summary implements route.Summarizer.
@@ -185,7 +197,7 @@ func (c *AggregateConfig) States() []string {
 		return nil
 	}
 
-	return lists.Map(c.entries, func(e *AggregateEntry) string { return "states of " + e.path.String() + " in " + c.Store })
+	return lists.Map(c.entries, func(e *AggregateEntry) string { return "states of " + e.compiled.Path.String() + " in " + c.Store })
 }
 
 func (e *AggregateEntry) compile() (err error) {
@@ -201,34 +213,70 @@ func (e *AggregateEntry) compile() (err error) {
 		return fail("output", "needs an expression", "")
 	}
 
-	if e.key, err = route.CompileTemplate(e.Key); err != nil {
+	if e.compiled.KeyTemplate, err = route.CompileTemplate(e.Key); err != nil {
 		return fail("key", err.Error(), "")
 	}
 
-	if e.path, err = parsePayloadPath(e.Into); err != nil {
+	if e.compiled.Path, err = jsonfield.ParsePath(e.Into); err != nil {
 		return fail("into", err.Error(), "")
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(e.Fields)) {
-		field, err := parseAggregateField(name, e.Fields[name])
+		field, err := aggregate.ParseField(name, e.Fields[name])
 		if err != nil {
 			return fail("fields."+name, err.Error(), "count, sum(f), min(f), max(f), last(f), mean(f), ema(f, 5m) and others")
 		}
 
-		e.fields = append(e.fields, field)
+		e.compiled.Fields = append(e.compiled.Fields, field)
 	}
 
 	if e.Expression != "" {
-		if e.expression, err = route.CompileExpression(e.Expression); err != nil {
+		if e.compiled.Expression, err = route.CompileExpression(e.Expression); err != nil {
 			return fail("expression", err.Error(), "")
 		}
 	}
 
 	if e.Output != "" {
-		if e.output, err = route.CompileExpression(e.Output); err != nil {
+		if e.compiled.Output, err = route.CompileExpression(e.Output); err != nil {
 			return fail("output", err.Error(), "")
 		}
 	}
 
 	return nil
+}
+
+// compileFor returns a copy of the compiled entry. A route that writes csv gets its own expressions (see transform_rows.go).
+func (e *AggregateEntry) compileFor(spec *route.Spec) *aggregate.Entry {
+	entry := e.compiled
+	entry.Key, entry.Into, entry.Emit, entry.InRows = e.Key, e.Into, e.Emit, spec.WritesCSV()
+
+	if entry.InRows && entry.Expression != nil {
+		entry.Expression, _ = route.CompileRowExpression(e.Expression)
+	}
+
+	if entry.InRows && entry.Output != nil {
+		entry.Output, _ = route.CompileRowExpression(e.Output)
+	}
+
+	return &entry
+}
+
+// Remarks implements route.Remarker.
+func (c *AggregateConfig) Remarks(route.Side) []string {
+	return fieldpath.Remarks(fieldpath.Dots, lists.Map(c.entries, func(e *AggregateEntry) string { return e.Into })...)
+}
+
+// keepsLastWrite reports whether the results of an aggregate reach an output in which the last write of a key wins.
+func keepsLastWrite(spec *route.Spec, c *AggregateConfig) bool {
+	isOwn := func(m route.Middleware) bool { return m.Config == c }
+
+	return slices.ContainsFunc(spec.Outputs(), func(leg route.OutputLeg) bool {
+		output, ok := leg.Endpoint.Config.(route.KeyedOutput)
+		if !ok || !slices.ContainsFunc(slices.Concat(spec.Input.Middlewares, leg.Middlewares()), isOwn) {
+			return false
+		}
+
+		key := output.RecordKey()
+		return key != nil && key.Replaces && key.Version == ""
+	})
 }

@@ -6,9 +6,9 @@ import (
 
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lib/compress"
-	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/step/growth"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -125,12 +125,8 @@ func (m *compression) Process(_ context.Context, b *message.Batch) error {
 		return &bad
 	}
 
-	dropRefused(b, bad.Rows)
+	jsonfield.DropRefused(b, bad.Rows)
 	return nil
-}
-
-func dropRefused(b *message.Batch, refused []connectors.RowError) {
-	b.DropRows(lists.Map(refused, func(row connectors.RowError) int { return row.Index }))
 }
 
 // Close frees the codec.

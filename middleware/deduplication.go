@@ -14,8 +14,8 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/step/growth"
-	"github.com/mqbridge/mqb/internal/text/jsontext"
 	"github.com/mqbridge/mqb/message"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/middleware/state"
 	"github.com/mqbridge/mqb/route"
 )
@@ -174,16 +174,7 @@ func (c *DeduplicationConfig) appendKey(dst []byte, b *message.Batch, i int, ide
 
 func (c *DeduplicationConfig) missingKeyError(payload []byte) error {
 	err := fmt.Errorf("deduplication: a field of the key %s is missing or empty (on_missing_key: message_id uses the id of the message instead)", c.Key)
-	return explainMissing(err, c.key, payload)
-}
-
-// explainMissing completes the error of a template that lacks a value.
-func explainMissing(err error, template *route.Template, payload []byte) error {
-	if !slices.ContainsFunc(template.Tokens(), func(token route.Token) bool { return token.Namespace == "payload" }) {
-		return err
-	}
-
-	return jsontext.HintAtParse(err, payload)
+	return jsonfield.ExplainMissing(err, c.key, payload)
 }
 
 type deduplicationStage struct {
@@ -474,7 +465,7 @@ func (m *deduplication) judgeKeys(ctx context.Context, b *message.Batch, keys []
 			continue
 		}
 
-		own := holder{Partition: m.partition, Epoch: m.epoch, After: recordEnd(b, i), Reading: m.reading}
+		own := holder{Partition: m.partition, Epoch: m.epoch, After: jsonfield.RecordEnd(b, i), Reading: m.reading}
 		value := held[key]
 		if value.Data != nil {
 			var by holder
@@ -538,15 +529,6 @@ func (m *deduplication) fateOf(ctx context.Context, by, own holder, others map[s
 	}
 
 	return fate, nil
-}
-
-// recordEnd returns the sort key of the position after the record of message i.
-func recordEnd(b *message.Batch, i int) string {
-	if b.Positions == nil {
-		return b.End.Sort
-	}
-
-	return b.Positions.After(b.Msg(i)).Sort
 }
 
 // Close implements connectors.Middleware. The stage closes the store.

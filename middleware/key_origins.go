@@ -60,7 +60,7 @@ func (c *LookupConfig) TraceKey(part route.KeyPart) (from []route.KeyPart, ok bo
 
 // TraceKey implements route.KeyTracer.
 func (c *AggregateConfig) TraceKey(part route.KeyPart) (from []route.KeyPart, ok bool) {
-	isResult := slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool { return overlaps(e.path, part) })
+	isResult := slices.ContainsFunc(c.entries, func(e *AggregateEntry) bool { return overlaps(e.compiled.Path, part) })
 	return []route.KeyPart{part}, !isResult && !isMetadataUnder("mqb.aggregate.", part)
 }
 

@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -61,7 +62,7 @@ type LookupEntry struct {
 	Payload  string            `yaml:"payload" template:"true" doc:"A template for the payload of the request. By default it is the payload of the message. It may have generated values such as ${gen:uuid}, and so may metadata."`
 	Cache    *LookupCache      `yaml:"cache" doc:"Keeps answers in memory, for example {ttl: 5m}."`
 
-	path         payloadPath
+	path         jsonfield.Path
 	metadata     []metadataTemplate
 	target       lookupTarget
 	get, payload *route.Template
@@ -152,7 +153,7 @@ func (e *LookupEntry) compile() (err error) {
 		}
 	}
 
-	if e.path, err = parsePayloadPath(e.Into); err != nil {
+	if e.path, err = jsonfield.ParsePath(e.Into); err != nil {
 		return fail("into", err.Error(), "")
 	}
 
@@ -333,7 +334,7 @@ func (m *lookup) addAnswers(payload []byte, i int) ([]byte, error) {
 			return nil, err
 		}
 
-		out, err := q.entry.path.put(m.texts[k%2][:0], payload, q.answers[i].text)
+		out, err := q.entry.path.Put(m.texts[k%2][:0], payload, q.answers[i].text)
 		if err != nil {
 			return nil, err
 		}
@@ -587,4 +588,18 @@ func (q *question) readReplies() error {
 	}
 
 	return nil
+}
+
+// appendAnswer appends the answer of a service as JSON on one line: any other text becomes
+// a string. found is false for an empty answer and for null.
+func appendAnswer(dst, answer []byte) (out []byte, found bool) {
+	answer = bytes.TrimSpace(answer)
+	switch {
+	case len(answer) == 0 || string(answer) == "null":
+		return append(dst, "null"...), false
+	case jsontext.Valid(answer):
+		return jsontext.AppendCompact(dst, answer), true
+	}
+
+	return jsontext.AppendString(dst, answer), true
 }

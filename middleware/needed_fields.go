@@ -24,7 +24,7 @@ func (c *WeakJoinConfig) NeededFields() []route.NeededField {
 
 // NeededFields implements route.FieldNeeder. Later entries may read the results of the first.
 func (c *AggregateConfig) NeededFields() []route.NeededField {
-	return slices.Concat(c.time.NeededFields(), c.entries[0].key.NeededFields())
+	return slices.Concat(c.time.NeededFields(), c.entries[0].compiled.KeyTemplate.NeededFields())
 }
 
 // NeededFields implements route.FieldNeeder. An expression after a mapping doesn't read the record itself.

@@ -35,7 +35,7 @@ type mapping struct {
 
 // addition is a value such as customer.tier beside customer: buyer.
 type addition struct {
-	path  payloadPath
+	path  jsonfield.Path
 	value mapNode
 }
 
@@ -120,7 +120,7 @@ func compileMapping(fields route.Ordered) (*mapping, error) {
 			return nil, err
 		}
 
-		path, err := parsePayloadPath(e.Key)
+		path, err := jsonfield.ParsePath(e.Key)
 		if err != nil {
 			return nil, &route.ConfigError{Field: "mapping." + e.Key, Msg: err.Error()}
 		}
@@ -369,7 +369,7 @@ func (m *mappingState) appendPayload(dst []byte, b *message.Batch, i int) ([]byt
 		}
 
 		var err error
-		if m.extended, err = m.additions[k].path.put(m.extended[:0], dst[mark:], m.added); err != nil {
+		if m.extended, err = m.additions[k].path.Put(m.extended[:0], dst[mark:], m.added); err != nil {
 			return dst, err
 		}
 

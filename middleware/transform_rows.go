@@ -1,11 +1,11 @@
 package middleware
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/text/jsontext"
+	"github.com/mqbridge/mqb/middleware/internal/jsonfield"
 	"github.com/mqbridge/mqb/route"
 )
 
@@ -30,32 +30,8 @@ func (c TransformConfig) compileForRows(hasSchema bool) (_ *TransformConfig, err
 
 	if c.expression != nil {
 		c.expression, err = route.CompileRowExpression(c.Expression)
-		c.appendNumber = appendCalculated
+		c.appendNumber = jsonfield.AppendCalculated
 	}
 
 	return &c, err
-}
-
-// appendCalculated appends a number in the result of an expression.
-func appendCalculated(dst, number []byte) []byte {
-	return bytes.TrimSuffix(jsontext.AppendNumber(dst, number), []byte(".0"))
-}
-
-// compileForRows returns a copy of the validated configuration for a route that writes csv.
-func (c AggregateConfig) compileForRows() *AggregateConfig {
-	c.entries = slices.Clone(c.entries)
-	for i := range c.entries {
-		entry := *c.entries[i]
-		if entry.expression != nil {
-			entry.expression, _ = route.CompileRowExpression(entry.Expression)
-		}
-
-		if entry.output != nil {
-			entry.output, _ = route.CompileRowExpression(entry.Output)
-		}
-
-		entry.inRows, c.entries[i] = true, &entry
-	}
-
-	return &c
 }

@@ -2,11 +2,7 @@
 //
 // # State and crashes
 //
-// aggregate saves its states before the output commits. It also saves its results in a journal for each
-// partition, so that a record gets the same result when it is read again. A page of the journal is removed when
-// its records are durable. Two runs of a partition write each page only if it is absent: the newer one takes
-// over the other's pages, and the older one ends. MongoDB can't save states and results together, so the
-// results go first.
+// aggregate keeps a journal of its results, which middleware/internal/aggregate describes.
 //
 // deduplication stores with each key the record that took it, and for each partition how far it is durable. A
 // message waits while an unwritten record of another partition holds its key. If that partition makes no

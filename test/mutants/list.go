@@ -184,7 +184,7 @@ var mutants = []mutant{
 	{"aggregate: a switch after it stores its choices", "route/choices.go",
 		`s.Edits && s.Varies`, `s.Edits && s.Varies && !s.Remembers`,
 		"test/simulation", "TestASwitchOnAnAggregateKeepsItsChoices"},
-	{"aggregate: a record gets its first result again", "middleware/aggregate_stage.go",
+	{"aggregate: a record gets its first result again", "middleware/internal/aggregate/stage.go",
 		`if !s.site.Replays || s.config.ReadOnly {`, `if true {`,
 		"test/simulation", "TestGeneratedRoutes"},
 	{"a tuned leg keeps its record", "actors/leg_changes.go",

@@ -1,10 +1,12 @@
 // Package jsonfield finds the fields of a JSON payload, and says what is wrong with one. Errors
-// show no value, except a date that can't be read.
+// show no value, except a date that can't be read. It also puts a result into a payload, and has the
+// few operations on batches that several steps share.
 package jsonfield
 
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -105,4 +107,13 @@ func Describe(value []byte) string {
 	}
 
 	return "an integer of more than 64 bits"
+}
+
+// ExplainMissing completes the error of a template that lacks a value.
+func ExplainMissing(err error, template *route.Template, payload []byte) error {
+	if !slices.ContainsFunc(template.Tokens(), func(token route.Token) bool { return token.Namespace == "payload" }) {
+		return err
+	}
+
+	return jsontext.HintAtParse(err, payload)
 }

@@ -90,7 +90,7 @@ var told = map[string]string{
 	"cluster/internal/console":       "pages for people",
 	"lease/raft/mux.go":              "a deadline that has passed, whatever the clock says",
 	"lease/since.go":                 "the time at which a route starts, as data",
-	"middleware/aggregate_stage.go":  "the time of messages that have none",
+	"middleware/internal/aggregate":  "the time of messages that have none",
 	"middleware/internal/debezium":   "the times of events and of columns, as data",
 	"middleware/internal/edit":       "the dates in records, as data",
 	"middleware/internal/otlp":       "the times of spans, as data",

@@ -1,4 +1,4 @@
-package middleware
+package aggregate
 
 import (
 	"cmp"

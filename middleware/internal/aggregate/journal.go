@@ -1,4 +1,4 @@
-package middleware
+package aggregate
 
 import (
 	"context"
@@ -122,7 +122,7 @@ type runStart struct {
 }
 
 // replaces reports whether the run reads other data than the journal is about, such as a topic that was created
-// again. The identity alone doesn't prove that, since that of a file grows with it. But a crash never goes back
+// again. The identity alone doesn't prove that, since a file's identity grows with it. But a crash never goes back
 // before a durable position.
 func (r runStart) replaces(head journalHead) bool {
 	hasGoneBack := r.wasReset && r.position < head.Durable
@@ -149,7 +149,7 @@ func (j *journal) begin(ctx context.Context, start runStart) error {
 	return j.catchUp(ctx)
 }
 
-// takeHead loads the head, and saves it as that of this run.
+// takeHead loads the head, and saves it for this run.
 func (j *journal) takeHead(ctx context.Context, start runStart) (err error) {
 	for {
 		if j.head, j.headVersion, err = j.loadHead(ctx); err != nil || j.head.IsEnded {
@@ -290,7 +290,7 @@ func (j *journal) notePages(pages ...pageEnd) {
 	j.next += uint64(len(pages))
 }
 
-func (j *journal) nameResult(b *message.Batch, i int, end string, entry *AggregateEntry) resultName {
+func (j *journal) nameResult(b *message.Batch, i int, end string, entry *Entry) resultName {
 	part, _ := b.Meta(i, route.PartKey)
 	return resultName{End: end, Part: string(part), Into: entry.Into}
 }

@@ -1,4 +1,4 @@
-package middleware
+package aggregate
 
 import (
 	"net/url"
@@ -10,16 +10,16 @@ import (
 )
 
 // Leftovers implements connectors.LeftoverLister. mqb never removes states, since other routes may read them.
-func (s *aggregateStage) Leftovers() []connectors.Leftover {
+func (s *stage) Leftovers() []connectors.Leftover {
 	if place, _ := state.Parse(s.config.Store); place == state.Memory || s.config.Store == "" || s.config.ReadOnly {
 		return nil
 	}
 
-	table := s.site.Spec.MaskText(describeTable(s.config.Store, storeOptions(aggregatePrefix, s.site).Table))
+	table := s.site.Spec.MaskText(describeTable(s.config.Store, s.stores.DefaultTable))
 
-	return lists.Map(s.config.entries, func(entry *AggregateEntry) connectors.Leftover {
+	return lists.Map(s.config.Entries, func(entry *Entry) connectors.Leftover {
 		return connectors.Leftover{
-			Kind: "aggregate states", Name: entry.path.String() + " by " + entry.Key, Place: table,
+			Kind: "aggregate states", Name: entry.Path.String() + " by " + entry.Key, Place: table,
 			Advice: "a new route with this table counts on top of them, including the records that this route has counted but not written",
 		}
 	})

@@ -1,4 +1,4 @@
-package middleware
+package aggregate
 
 import (
 	"encoding/json"
@@ -19,8 +19,8 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// aggregateField is one built-in aggregate, such as ema(price, 5m).
-type aggregateField struct {
+// Field is one built-in aggregate, such as ema(price, 5m).
+type Field struct {
 	name     string
 	function string
 	path     string
@@ -35,7 +35,8 @@ var fieldFunctions = map[string]int{
 	"ema": 2, "ema_stddev": 2, "ema_variance": 2, "decayed_count": 1, "decayed_sum": 2,
 }
 
-func parseAggregateField(name, text string) (f aggregateField, err error) {
+// ParseField reads a call such as sum(price).
+func ParseField(name, text string) (f Field, err error) {
 	function, rest, hasArguments := strings.Cut(strings.TrimSpace(text), "(")
 	f.name, f.function = name, strings.TrimSpace(function)
 	want, known := fieldFunctions[f.function]
@@ -81,6 +82,9 @@ func parseAggregateField(name, text string) (f aggregateField, err error) {
 	return f, err
 }
 
+// ReadsPayload reports whether the function has a field as its argument.
+func (f *Field) ReadsPayload() bool { return f.value != nil }
+
 // parseHalfLife reads 500ms, 5m or 30d.
 func parseHalfLife(text string) (time.Duration, error) {
 	days, isDays := strings.CutSuffix(text, "d")
@@ -100,7 +104,7 @@ func parseHalfLife(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// numberOf returns a number, also from a string such as those of a CSV file.
+// numberOf returns a number, also from a string such as a cell of a CSV file.
 func numberOf(v gjson.Result) (float64, bool) {
 	switch v.Type {
 	case gjson.Number:
@@ -165,7 +169,7 @@ func (a *accumulator) variance() (v float64, ok bool) {
 
 // fold adds the value of a message to the accumulator. x is that value as a float. elapsed is the time since the
 // newest message, and below 0 for one that is late.
-func (f *aggregateField) fold(a *accumulator, value gjson.Result, x, elapsed float64) (isRounded bool) {
+func (f *Field) fold(a *accumulator, value gjson.Result, x, elapsed float64) (isRounded bool) {
 	if f.isExact() {
 		return f.foldExact(a, value, x, elapsed)
 	}
@@ -184,12 +188,12 @@ func (f *aggregateField) fold(a *accumulator, value gjson.Result, x, elapsed flo
 	return false
 }
 
-func (f *aggregateField) isExact() bool {
+func (f *Field) isExact() bool {
 	return f.function == "sum" || f.function == "min" || f.function == "max" || f.function == "last"
 }
 
 // foldExact is fold for sum, min, max and last.
-func (f *aggregateField) foldExact(a *accumulator, value gjson.Result, x, elapsed float64) bool {
+func (f *Field) foldExact(a *accumulator, value gjson.Result, x, elapsed float64) bool {
 	n, isRounded := exactNumberOf(value, x)
 	a.HasLongTerm = a.HasLongTerm || !n.mayBeFloat()
 
@@ -212,8 +216,8 @@ func (f *aggregateField) foldExact(a *accumulator, value gjson.Result, x, elapse
 	return isRounded
 }
 
-// fade reduces the weight of older messages, and returns that of a new one.
-func (f *aggregateField) fade(a *accumulator, elapsed float64) (weight float64) {
+// fade reduces the weight of older messages, and returns the weight of a new one.
+func (f *Field) fade(a *accumulator, elapsed float64) (weight float64) {
 	switch {
 	case f.alpha > 0:
 		a.decay(1 - f.alpha)
@@ -237,7 +241,7 @@ func (f *aggregateField) fade(a *accumulator, elapsed float64) (weight float64) 
 }
 
 // result returns the value for the message, nil for null.
-func (f *aggregateField) result(a *accumulator) any {
+func (f *Field) result(a *accumulator) any {
 	switch f.function {
 	case "count":
 		return int64(a.Weight)
@@ -264,9 +268,9 @@ func (f *aggregateField) result(a *accumulator) any {
 	return a.exact().result()
 }
 
-// fieldResult is the result of a field, but keeps that of floats a float. Its exact digits would be noise, and
+// fieldResult is the result of a field, but keeps the result of floats a float. Its exact digits would be noise, and
 // whatever expects a float, such as an Avro double, would refuse them.
-func (m *aggregate) fieldResult(entry *AggregateEntry, f *aggregateField, a *accumulator) any {
+func (m *worker) fieldResult(entry *Entry, f *Field, a *accumulator) any {
 	if !f.isExact() || m.config.ExactSums || a.HasLongTerm {
 		return f.result(a)
 	}
@@ -286,7 +290,7 @@ func (m *aggregate) fieldResult(entry *AggregateEntry, f *aggregateField, a *acc
 }
 
 // copyValues copies the aggregates of another state, without its positions.
-func (s *aggregateState) copyValues(from *aggregateState) {
+func (s *keyState) copyValues(from *keyState) {
 	if s.Fields == nil {
 		s.Fields = map[string]accumulator{}
 	}
@@ -297,15 +301,15 @@ func (s *aggregateState) copyValues(from *aggregateState) {
 }
 
 // foldFields computes the fields of an entry. After an error, the state must not be used.
-func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, at float64, overwrite, wasCounted bool) ([]byte, error) {
+func (m *worker) foldFields(b *message.Batch, i int, entry *Entry, s *keyState, at float64, overwrite, wasCounted bool) ([]byte, error) {
 	elapsed := at - s.Time
 	if s.Time == 0 || overwrite {
 		elapsed = max(0, elapsed)
 	}
 
 	isFirst := len(s.Fields) == 0
-	out := make(map[string]any, len(entry.fields))
-	for _, f := range entry.fields {
+	out := make(map[string]any, len(entry.Fields))
+	for _, f := range entry.Fields {
 		var value gjson.Result
 		if f.value != nil {
 			value, _ = f.value.Value(b, i, "")
@@ -344,7 +348,7 @@ func (m *aggregate) foldFields(b *message.Batch, i int, entry *AggregateEntry, s
 			out[f.name] = m.fieldResult(entry, &f, &a)
 		}
 
-		if x, ok := out[f.name].(float64); ok && entry.inRows {
+		if x, ok := out[f.name].(float64); ok && entry.InRows {
 			out[f.name] = json.Number(jsontext.AppendFloat(nil, x))
 		}
 	}

@@ -1,4 +1,4 @@
-package middleware
+package aggregate
 
 import (
 	"context"
@@ -25,56 +25,45 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-type aggregateStage struct {
-	config *AggregateConfig
+var jsonNull = []byte("null")
+
+type stage struct {
+	config *Config
 	site   connectors.Site
-	scope  route.StateScope
-	// results has the journals. It is store, unless that is in memory and has a limited number of keys.
-	store, results *connectors.Shared[state.Store]
-	// isAtomic means that one write can store results and states.
-	isAtomic bool
+	stores Stores
 	// turn holds a token while a partition of this node tries again after a conflict.
-	turn chan struct{}
-	// watchesWriters means that a key with several partitions deserves a warning, see keepsLastWrite.
-	watchesWriters bool
-	warnings       aggregateWarnings
+	turn     chan struct{}
+	warnings warnings
 }
 
-func newAggregateStage(c *AggregateConfig, url string, scope route.StateScope, site connectors.Site, open StateOpener) *aggregateStage {
-	s := &aggregateStage{config: c, scope: scope, site: site, store: open.newStore(url, aggregatePrefix, site), turn: make(chan struct{}, 1)}
-	if place, _ := state.Parse(url); place == state.Memory {
-		name, _, _ := strings.Cut(url, "?")
-		s.results = open.newStore(name+"/results/"+site.Spec.Name+"?max_keys=65536", "", site)
-	} else {
-		s.results, s.isAtomic = s.store, state.IsAtomic(url)
-	}
-
-	return s
+// NewStage returns the stage of an aggregate, which closes the stores.
+func NewStage(config *Config, stores Stores, site connectors.Site) connectors.Stage {
+	return &stage{config: config, site: site, stores: stores, turn: make(chan struct{}, 1)}
 }
 
 // Close implements connectors.Stage.
-func (s *aggregateStage) Close() error { return errors.Join(s.store.Close(), s.results.Close()) }
+func (s *stage) Close() error { return errors.Join(s.stores.States.Close(), s.stores.Results.Close()) }
 
 // Open implements connectors.Stage.
-func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
-	store, err := s.store.Get(ctx)
+func (s *stage) Open(ctx context.Context, claim connectors.Claim) (connectors.Middleware, error) {
+	store, err := s.stores.States.Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
 
-	results, err := s.results.Get(ctx)
+	results, err := s.stores.Results.Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
 
-	for _, entry := range s.config.entries {
-		entry.expression.WarnTo(claim.Log)
-		entry.output.WarnTo(claim.Log)
+	for _, entry := range s.config.Entries {
+		entry.Expression.WarnTo(claim.Log)
+		entry.Output.WarnTo(claim.Log)
 	}
 
-	m := &aggregate{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()), log: claim.Log,
-		drafts: make([]aggregateState, len(s.config.entries)), bodiless: jsonfield.Bodiless(s.site.HasCallers() && !s.config.readsFields())}
-	if s.watchesWriters {
+	m := &worker{config: s.config, stage: s, onError: s.site.OnError, store: store, partition: string(claim.Identity()), log: claim.Log,
+		drafts: make([]keyState, len(s.config.Entries)), bodiless: s.config.Bodiless}
+	if s.config.WatchesWriters {
 		m.writer = claim.Route + "/" + claim.Partition.ID
 	}
 
@@ -82,7 +71,7 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 		return nil, fmt.Errorf("aggregate: %w", err)
 	}
 
-	m.journal = &journal{store: results, name: s.config.entries[0].path.String() + m.scopes[0].Suffix, partition: m.partition, epoch: claim.Epoch}
+	m.journal = &journal{store: results, name: s.config.Entries[0].Path.String() + m.scopes[0].Suffix, partition: m.partition, epoch: claim.Epoch}
 	if !s.site.Replays || s.config.ReadOnly {
 		return m, nil
 	}
@@ -97,7 +86,7 @@ func (s *aggregateStage) Open(ctx context.Context, claim connectors.Claim) (conn
 	}
 
 	m.partition = m.journal.partition
-	return replayingAggregate{m}, nil
+	return replayingWorker{m}, nil
 }
 
 func findRunStart(ctx context.Context, claim connectors.Claim) (start runStart, err error) {
@@ -110,10 +99,10 @@ func findRunStart(ctx context.Context, claim connectors.Claim) (start runStart, 
 }
 
 // claimScopes returns the scope of each entry. With read_only, all are zero.
-func (s *aggregateStage) claimScopes(ctx context.Context, store state.Store) (scopes []outputScope, err error) {
-	scopes = make([]outputScope, len(s.config.entries))
-	for i, name := range s.config.States() {
-		if scopes[i], err = claimScope(ctx, store, s.config.entries[i].path.String(), s.scope, slices.Contains(s.scope.Shared, name)); err != nil {
+func (s *stage) claimScopes(ctx context.Context, store state.Store) (scopes []outputScope, err error) {
+	scopes = make([]outputScope, len(s.config.Entries))
+	for i, name := range s.config.StateNames {
+		if scopes[i], err = claimScope(ctx, store, s.config.Entries[i].Path.String(), s.config.Scope, slices.Contains(s.config.Scope.Shared, name)); err != nil {
 			return nil, err
 		}
 	}
@@ -121,11 +110,11 @@ func (s *aggregateStage) claimScopes(ctx context.Context, store state.Store) (sc
 	return scopes, nil
 }
 
-// replayingAggregate is an aggregate whose records may be read again.
-type replayingAggregate struct{ *aggregate }
+// replayingWorker is a worker whose records may be read again.
+type replayingWorker struct{ *worker }
 
 // Settle implements connectors.Settler.
-func (m replayingAggregate) Settle(ctx context.Context, position message.Position) error {
+func (m replayingWorker) Settle(ctx context.Context, position message.Position) error {
 	if err := m.journal.settle(ctx, position.Sort); err != nil {
 		return fmt.Errorf("aggregate: %w", err)
 	}
@@ -133,27 +122,27 @@ func (m replayingAggregate) Settle(ctx context.Context, position message.Positio
 	return nil
 }
 
-// aggregate folds messages into the states of their keys.
-type aggregate struct {
+// worker folds messages into the states of their keys.
+type worker struct {
 	bodiless  jsonfield.Bodiless
-	config    *AggregateConfig
-	stage     *aggregateStage
+	config    *Config
+	stage     *stage
 	journal   *journal
 	scopes    []outputScope // of each entry
 	onError   route.OnError // of the route
 	store     state.Store
 	partition string
-	writer    string // see aggregateState.Writer
+	writer    string // see keyState.Writer
 	log       *slog.Logger
-	drafts    []aggregateState // of each entry, until the message is accepted
+	drafts    []keyState // of each entry, until the message is accepted
 	scratch   []byte
 	input     []byte // of an expression
 	spare     []byte
 	texts     [2][]byte
 }
 
-// aggregateState is the state of a key, as it is stored.
-type aggregateState struct {
+// keyState is the state of a key, as it is stored.
+type keyState struct {
 	// Value is the result of an expression.
 	Value json.RawMessage `json:"value,omitempty"`
 	// Fields are the accumulators of each field.
@@ -188,7 +177,7 @@ type folded struct {
 }
 
 // Process implements connectors.Middleware.
-func (m *aggregate) Process(ctx context.Context, b *message.Batch) error {
+func (m *worker) Process(ctx context.Context, b *message.Batch) error {
 	if b.Len() == 0 {
 		return nil
 	}
@@ -220,7 +209,7 @@ func (m *aggregate) Process(ctx context.Context, b *message.Batch) error {
 }
 
 // tryBatch leaves the batch unchanged if it returns state.ErrConflict.
-func (m *aggregate) tryBatch(ctx context.Context, b *message.Batch) error {
+func (m *worker) tryBatch(ctx context.Context, b *message.Batch) error {
 	m.journal.startBatch()
 	results, states, err := m.foldAll(ctx, b)
 	if err != nil {
@@ -237,22 +226,22 @@ func (m *aggregate) tryBatch(ctx context.Context, b *message.Batch) error {
 }
 
 // foldAll loads the states of all keys and folds the messages into them, in order.
-func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]folded, states map[string]*aggregateState, err error) {
+func (m *worker) foldAll(ctx context.Context, b *message.Batch) (results [][]folded, states map[string]*keyState, err error) {
 	results, keys := make([][]folded, b.Len()), make([][]string, b.Len())
-	states, inherited := map[string]*aggregateState{}, map[string]string{}
+	states, inherited := map[string]*keyState{}, map[string]string{}
 	for i := range b.Len() {
-		results[i], keys[i] = make([]folded, len(m.config.entries)), make([]string, len(m.config.entries))
-		for k, entry := range m.config.entries {
+		results[i], keys[i] = make([]folded, len(m.config.Entries)), make([]string, len(m.config.Entries))
+		for k, entry := range m.config.Entries {
 			var ok bool
-			if m.scratch, ok = entry.key.Append(m.scratch[:0], b, i, route.RenderOptions{}); !ok || len(m.scratch) == 0 {
-				results[i][k].err = explainMissing(fmt.Errorf("a field of the key %s is missing or empty", entry.Key), entry.key, b.Payload(i))
+			if m.scratch, ok = entry.KeyTemplate.Append(m.scratch[:0], b, i, route.RenderOptions{}); !ok || len(m.scratch) == 0 {
+				results[i][k].err = jsonfield.ExplainMissing(fmt.Errorf("a field of the key %s is missing or empty", entry.Key), entry.KeyTemplate, b.Payload(i))
 				continue
 			}
 
-			keys[i][k] = state.Key(entry.path.String()+m.scopes[k].Suffix, string(m.scratch))
+			keys[i][k] = state.Key(entry.Path.String()+m.scopes[k].Suffix, string(m.scratch))
 			states[keys[i][k]] = nil
 			if m.scopes[k].Inherits {
-				inherited[keys[i][k]] = state.Key(entry.path.String(), string(m.scratch))
+				inherited[keys[i][k]] = state.Key(entry.Path.String(), string(m.scratch))
 			}
 		}
 	}
@@ -288,9 +277,9 @@ func (m *aggregate) foldAll(ctx context.Context, b *message.Batch) (results [][]
 }
 
 // foldMessage computes all entries for message i. A refused message changes no state.
-func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states map[string]*aggregateState, results []folded) (accepted bool) {
-	end := recordEnd(b, i)
-	for k, entry := range m.config.entries {
+func (m *worker) foldMessage(b *message.Batch, i int, keys []string, states map[string]*keyState, results []folded) (accepted bool) {
+	end := jsonfield.RecordEnd(b, i)
+	for k, entry := range m.config.Entries {
 		if s := states[keys[k]]; s != nil {
 			name, isKnown := m.journal.nameResult(b, i, end, entry), false
 			if s.hasCounted(end) {
@@ -310,7 +299,7 @@ func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states m
 			}
 		}
 
-		if results[k].err != nil && m.config.OnError != aggregateSkip {
+		if results[k].err != nil && m.config.OnError != OnErrorSkip {
 			return false
 		}
 	}
@@ -318,7 +307,7 @@ func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states m
 	for k, key := range keys {
 		if s := states[key]; results[k].err == nil && !m.config.ReadOnly && !s.hasCounted(end) {
 			if m.writer != "" && s.Writer != "" && s.Writer != m.writer {
-				m.stage.warnings.warnOfSecondPartition(m.log, m.config.entries[k])
+				m.stage.warnings.warnOfSecondPartition(m.log, m.config.Entries[k])
 			}
 
 			s.Writer = m.writer
@@ -332,8 +321,8 @@ func (m *aggregate) foldMessage(b *message.Batch, i int, keys []string, states m
 
 // pruneReaders bounds Read in the states that this partition joins. It removes the partitions that
 // won't read their messages again. Their journals say how far they are.
-func (m *aggregate) pruneReaders(ctx context.Context, states map[string]*aggregateState) error {
-	var joined []*aggregateState
+func (m *worker) pruneReaders(ctx context.Context, states map[string]*keyState) error {
+	var joined []*keyState
 	partitions := map[string]string{m.partition: ""}
 	for _, s := range states {
 		if s.counted == "" && (s.Pruned || len(s.Read) >= maxReaders) {
@@ -369,8 +358,8 @@ func (m *aggregate) pruneReaders(ctx context.Context, states map[string]*aggrega
 	return nil
 }
 
-func (m *aggregate) decodeState(value state.Value) (*aggregateState, error) {
-	s := &aggregateState{version: value.Version}
+func (m *worker) decodeState(value state.Value) (*keyState, error) {
+	s := &keyState{version: value.Version}
 	if value.Data != nil {
 		if err := json.Unmarshal(value.Data, s); err != nil {
 			return nil, err
@@ -382,20 +371,20 @@ func (m *aggregate) decodeState(value state.Value) (*aggregateState, error) {
 }
 
 // fold computes the result of an entry, and changes the draft of its state.
-func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, wasCounted bool) (f folded) {
+func (m *worker) fold(b *message.Batch, i int, entry *Entry, s *keyState, wasCounted bool) (f folded) {
 	at, timed, err := m.timeOf(b, i)
 	if err != nil {
 		return folded{err: err}
 	}
 
 	// The payload must have room for the result.
-	if m.input, err = entry.path.put(m.input[:0], m.bodiless.Payload(b, i), answerNull.text); err != nil {
+	if m.input, err = entry.Path.Put(m.input[:0], m.bodiless.Payload(b, i), jsonNull); err != nil {
 		return folded{err: err}
 	}
 
 	overwrite, _ := b.Meta(i, "mqb.aggregate.overwrite")
 
-	if entry.expression != nil {
+	if entry.Expression != nil {
 		f.result, f.err = m.foldExpression(b, i, entry, s, wasCounted)
 	} else {
 		f.late = timed && at < s.Time && string(overwrite) != "true"
@@ -406,9 +395,9 @@ func (m *aggregate) fold(b *message.Batch, i int, entry *AggregateEntry, s *aggr
 }
 
 // hasCounted reports whether an earlier run has counted the record with this end.
-func (s *aggregateState) hasCounted(end string) bool { return end != "" && end <= s.counted }
+func (s *keyState) hasCounted(end string) bool { return end != "" && end <= s.counted }
 
-func (s *aggregateState) markCounted(partition, end string) {
+func (s *keyState) markCounted(partition, end string) {
 	s.changed = true
 	if end == "" {
 		return
@@ -422,12 +411,12 @@ func (s *aggregateState) markCounted(partition, end string) {
 }
 
 // timeOf returns the time of a message in milliseconds. timed is false for the clock.
-func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err error) {
-	if m.config.time == nil {
+func (m *worker) timeOf(b *message.Batch, i int) (at float64, timed bool, err error) {
+	if m.config.TimeTemplate == nil {
 		return float64(time.Now().UnixMilli()), false, nil
 	}
 
-	value, ok := m.config.time.Value(b, i, "")
+	value, ok := m.config.TimeTemplate.Value(b, i, "")
 	if number, isNumber := numberOf(value); ok && isNumber && isFinite(number*1000) {
 		if number < 1e11 {
 			number *= 1000
@@ -456,13 +445,13 @@ func (m *aggregate) timeOf(b *message.Batch, i int) (at float64, timed bool, err
 }
 
 // foldExpression evaluates an expression over the payload, with the state as one more field.
-func (m *aggregate) foldExpression(b *message.Batch, i int, entry *AggregateEntry, s *aggregateState, wasCounted bool) (result []byte, err error) {
+func (m *worker) foldExpression(b *message.Batch, i int, entry *Entry, s *keyState, wasCounted bool) (result []byte, err error) {
 	evaluate := func(expression *route.Expression, value []byte) ([]byte, error) {
 		if value == nil {
 			value = []byte("null")
 		}
 
-		if m.input, err = (payloadPath{"state"}).put(m.input[:0], m.bodiless.Payload(b, i), value); err != nil {
+		if m.input, err = (jsonfield.Path{"state"}).Put(m.input[:0], m.bodiless.Payload(b, i), value); err != nil {
 			return nil, err
 		}
 
@@ -470,7 +459,7 @@ func (m *aggregate) foldExpression(b *message.Batch, i int, entry *AggregateEntr
 	}
 	before := s.Value
 	if !wasCounted {
-		if s.Value, err = evaluate(entry.expression, before); err != nil {
+		if s.Value, err = evaluate(entry.Expression, before); err != nil {
 			return nil, err
 		}
 	}
@@ -480,16 +469,16 @@ func (m *aggregate) foldExpression(b *message.Batch, i int, entry *AggregateEntr
 		result = before
 	}
 
-	if entry.output == nil || result == nil {
+	if entry.Output == nil || result == nil {
 		return result, nil
 	}
 
-	return evaluate(entry.output, result)
+	return evaluate(entry.Output, result)
 }
 
 // saveChanged stores the states, and before them or with them, the results that they explain.
-func (m *aggregate) saveChanged(ctx context.Context, states map[string]*aggregateState) error {
-	changed, length, err := m.journal.newPages(ctx, m.stage.isAtomic)
+func (m *worker) saveChanged(ctx context.Context, states map[string]*keyState) error {
+	changed, length, err := m.journal.newPages(ctx, m.stage.stores.IsAtomic)
 	if err != nil {
 		return err
 	}
@@ -519,37 +508,37 @@ func (m *aggregate) saveChanged(ctx context.Context, states map[string]*aggregat
 }
 
 // writeResults puts the results into the payloads, and applies on_error.
-func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
+func (m *worker) writeResults(b *message.Batch, results [][]folded) error {
 	var bad connectors.RowsError
 	late, skipped := make([]string, b.Len()), make([]string, b.Len())
 	m.spare = b.Rewrite(m.spare, func(dst []byte, i int) []byte {
 		text := m.bodiless.Payload(b, i)
 		var notes [2][]string
-		for k, entry := range m.config.entries {
+		for k, entry := range m.config.Entries {
 			f := results[i][k]
 			if f.result == nil {
 				f.result = []byte("null")
-			} else if entry.inRows && entry.expression != nil {
-				f.result = jsontext.RespellNumbers(slices.Clip(f.result), 0, appendCalculated)
+			} else if entry.InRows && entry.Expression != nil {
+				f.result = jsontext.RespellNumbers(slices.Clip(f.result), 0, jsonfield.AppendCalculated)
 			}
 
 			var out []byte
 			if f.err == nil {
-				out, f.err = entry.path.put(m.texts[k%2][:0], text, f.result)
+				out, f.err = entry.Path.Put(m.texts[k%2][:0], text, f.result)
 			}
 
-			if f.err != nil && m.config.OnError != aggregateSkip {
+			if f.err != nil && m.config.OnError != OnErrorSkip {
 				bad.Add(i, fmt.Errorf("aggregate: %w", f.err))
 				return append(dst, b.Payload(i)...)
 			}
 
 			if f.err != nil {
-				notes[1] = append(notes[1], entry.path.String())
+				notes[1] = append(notes[1], entry.Path.String())
 				continue
 			}
 
 			if f.late {
-				notes[0] = append(notes[0], entry.path.String())
+				notes[0] = append(notes[0], entry.Path.String())
 			}
 
 			m.texts[k%2], text = out, out
@@ -573,8 +562,8 @@ func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
 	switch {
 	case bad.Rows == nil:
 		return nil
-	case m.config.OnError == aggregateDrop && m.onError != route.OnErrorDLQ:
-		dropRefused(b, bad.Rows)
+	case m.config.OnError == OnErrorDrop && m.onError != route.OnErrorDLQ:
+		jsonfield.DropRefused(b, bad.Rows)
 		return nil
 	}
 
@@ -582,4 +571,4 @@ func (m *aggregate) writeResults(b *message.Batch, results [][]folded) error {
 }
 
 // Close implements connectors.Middleware. The stage closes the store.
-func (*aggregate) Close() error { return nil }
+func (*worker) Close() error { return nil }
