@@ -50,7 +50,7 @@ func (c *Catalog) ApplyOnce(ctx context.Context, file []byte, opts ApplyOptions,
 
 	routes := make([]fileRoute, len(defs))
 	results := applyEach(ctx, defs, func(i int) (Result, error) {
-		routes[i] = fileRoute{Catalog: c, def: defs[i], others: others, stamp: state[defs[i].Spec.Name]}
+		routes[i] = fileRoute{catalog: c, def: defs[i], others: others, stamp: state[defs[i].Spec.Name]}
 		return routes[i].apply(ctx)
 	})
 
@@ -101,10 +101,10 @@ func (c *Catalog) Drift(ctx context.Context, results []Result) (drift []string, 
 
 // fileRoute is one route in a call of ApplyOnce.
 type fileRoute struct {
-	*Catalog
-	def    definition
-	others neighbors
-	stamp  string
+	catalog *Catalog
+	def     definition
+	others  neighbors
+	stamp   string
 }
 
 var errRecordChanged = errors.New("another node was faster")
@@ -125,7 +125,7 @@ func (f *fileRoute) try(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 
-	entry, err := f.findRoute(ctx, f.def.Spec.Name)
+	entry, err := f.catalog.findRoute(ctx, f.def.Spec.Name)
 	if err != nil {
 		return Result{}, err
 	}
@@ -201,7 +201,7 @@ func (f *fileRoute) whyNotNewest(entry *Entry, record lease.FileRecord, content 
 func (f *fileRoute) applyAndRecord(ctx context.Context, entry *Entry, record lease.FileRecord, revision int64) (Result, error) {
 	isRetry := record.RefusedBy != ""
 	record.RefusedBy = ""
-	res, refusal := f.applyOne(ctx, f.def, f.others, ApplyOptions{with: f.recordWrite(record, revision)})
+	res, refusal := f.catalog.applyOne(ctx, f.def, f.others, ApplyOptions{with: f.recordWrite(record, revision)})
 	switch {
 	case refusal == nil && res.Outcome != Unchanged:
 		f.stamp = record.Stamp
@@ -234,8 +234,8 @@ func (f *fileRoute) skip(ctx context.Context, entry *Entry, reason string) (Resu
 	}
 
 	// A node may have crashed between an intake and its drainer.
-	if spec := f.storedOutboxSpec(entry); spec != nil && !spec.IsDrainer() {
-		return res, f.applyDrainer(ctx, definition{Spec: spec})
+	if spec := f.catalog.storedOutboxSpec(entry); spec != nil && !spec.IsDrainer() {
+		return res, f.catalog.applyDrainer(ctx, definition{Spec: spec})
 	}
 
 	return res, nil
@@ -247,13 +247,13 @@ func (f *fileRoute) wasReplaced(ctx context.Context, entry Entry) (bool, error) 
 		return false, nil
 	}
 
-	versions, err := f.readVersions(ctx, entry)
+	versions, err := f.catalog.readVersions(ctx, entry)
 	return slices.ContainsFunc(versions, func(version lease.Version) bool { return version.Spec == f.def.YAML }), err
 }
 
 // readRecord returns a new record with the revision 0 if there is none.
 func (f *fileRoute) readRecord(ctx context.Context) (record lease.FileRecord, revision int64, err error) {
-	kv, _, err := f.cfg.Coordinator.Get(ctx, f.cfg.Keys.FileRecord(f.def.Spec.Name))
+	kv, _, err := f.catalog.cfg.Coordinator.Get(ctx, f.catalog.cfg.Keys.FileRecord(f.def.Spec.Name))
 	if err == nil && kv == nil {
 		return lease.FileRecord{Salt: randomID()}, 0, nil
 	}
@@ -270,12 +270,12 @@ func (f *fileRoute) readRecord(ctx context.Context) (record lease.FileRecord, re
 }
 
 func (f *fileRoute) recordWrite(record lease.FileRecord, revision int64) transaction {
-	key := f.cfg.Keys.FileRecord(f.def.Spec.Name)
+	key := f.catalog.cfg.Keys.FileRecord(f.def.Spec.Name)
 	return transaction{[]lease.Compare{lease.ModRevisionIs(key, revision)}, []lease.Op{lease.Put(key, lease.Encode(record))}}
 }
 
 func (f *fileRoute) writeRecord(ctx context.Context, record lease.FileRecord, revision int64) error {
-	ok, err := f.commit(ctx, f.recordWrite(record, revision))
+	ok, err := f.catalog.commit(ctx, f.recordWrite(record, revision))
 	if err != nil {
 		return fmt.Errorf("route %s: record the file: %w", f.def.Spec.Name, err)
 	}
