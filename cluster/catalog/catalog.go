@@ -1,6 +1,14 @@
-// Package catalog stores the routes of a cluster in its coordinator. It implements
-// apply, delete, pause and changes of checkpoints. It only writes to the coordinator
-// and to checkpoint stores; the nodes follow these changes.
+// Package catalog stores the routes of a cluster in its coordinator, and carries out what operators ask of them:
+//
+//   - Routes: apply, roll back, pause, trigger, delete and purge.
+//   - Positions: show, reset, set and adopt checkpoints.
+//   - Nodes and partitions: drain, exclude, move and remove.
+//   - Records that wait: dead letters, a record that blocks its route, and effects in doubt.
+//   - Questions: explain a route, probe its store, and show the progress of its sync or its consumer groups.
+//
+// The catalog never calls a node. It writes to the coordinator and to checkpoint stores, and the nodes follow these
+// changes. Some calls also open the endpoints of a route, so they need its files, its secrets and its network. A few
+// change those systems: for example, Purge removes what mqb has created there, and HandOver moves a consumer group.
 //
 // A reset writes the route with its new series first, and then rewinds each record under a new epoch. From the
 // first step on, each claim starts at the beginning, so a crash can't leave half a reset.
