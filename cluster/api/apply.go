@@ -6,16 +6,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
-// ApplyRequest is the JSON body of POST /v1/apply. Its options are also parameters of the query. An older node
-// ignores them there, but refuses them in the body.
-type ApplyRequest struct {
-	File
-	// Prune deletes the routes that the file lacks.
-	Prune bool `json:"prune,omitempty"`
-	// Atomic makes all changes or none.
-	Atomic bool `json:"atomic,omitempty"`
-}
-
 func readApplyRequest(r *http.Request) (req ApplyRequest, err error) {
 	if err := readFileInto(r, &req, &req.Text); err != nil {
 		return req, err

@@ -82,3 +82,22 @@ func DLQError(err error) error {
 
 	return err
 }
+
+func (s *Server) showBlocking(r *http.Request, req dlq.BlockingRequest) (any, error) {
+	found, err := s.cfg.Catalog.Blocking(r.Context(), r.PathValue("route"), req)
+	if err == nil {
+		addAuditAttrs(r, "partition", found.Partition, "letter", found.Record.ID.String())
+	}
+
+	return found, err
+}
+
+func (s *Server) setAside(r *http.Request, req dlq.SetAsideRequest) (any, error) {
+	done, err := s.cfg.Catalog.SetAside(r.Context(), r.PathValue("route"), req)
+	if done.ID != (dlq.SetAside{}).ID { // the order was given, even if its result is unknown
+		addAuditAttrs(r, "partition", done.Partition, "letter", done.ID.String())
+		s.letters.forget(r.PathValue("route"))
+	}
+
+	return done, DLQError(err)
+}

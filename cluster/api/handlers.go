@@ -2,15 +2,14 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"mime"
 	"net/http"
 	"slices"
-	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/route"
@@ -22,29 +21,19 @@ func (s *Server) getVersion(*http.Request) (any, error) {
 	return Version{Version: s.cfg.Version, Node: s.cfg.Node, Cluster: s.cfg.Cluster}, nil
 }
 
-func (s *Server) readSnapshot(ctx context.Context) (*Snapshot, map[string]About, error) {
-	snap, err := s.readCluster(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	snap.details, snap.about = &s.details, s.about.describeRoutes(s.cfg.Catalog, snap.Routes)
-	return snap, snap.about, nil
-}
-
 func (s *Server) listLeases(r *http.Request) (any, error) {
-	snap, about, err := s.readSnapshot(r.Context())
+	snap, about, err := s.views.ReadSnapshot(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	retired, err := s.readRetired(r.Context())
+	retired, err := s.views.ReadRetired(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
 	out := snap.Leases(about)
-	out.Leases = snap.withRetired(out.Leases, retired, about)
+	out.Leases = snap.WithRetired(out.Leases, retired, about)
 	if name := r.URL.Query().Get("route"); name != "" {
 		if _, ok := snap.Routes[name]; !ok {
 			return nil, fmt.Errorf("route %s: %w", name, catalog.ErrNotFound)
@@ -57,7 +46,7 @@ func (s *Server) listLeases(r *http.Request) (any, error) {
 }
 
 func (s *Server) listNodes(r *http.Request) (any, error) {
-	snap, err := s.readCluster(r.Context())
+	snap, err := s.views.ReadCluster(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -71,32 +60,24 @@ func (s *Server) listNodes(r *http.Request) (any, error) {
 }
 
 func (s *Server) listRoutes(r *http.Request) (any, error) {
-	snap, about, err := s.readSnapshot(r.Context())
+	snap, about, err := s.views.ReadSnapshot(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	return s.viewRoutes(snap, about), nil
-}
-
-// viewRoutes adds to Snapshot.RoutesView what this node has measured over time.
-func (s *Server) viewRoutes(snap *Snapshot, about map[string]About) Routes {
-	view := snap.RoutesView(about)
-	s.cfg.Rates.fill(view.Routes, snap)
-	s.lags.fill(view.Routes, snap, time.Now())
-	return view
+	return s.views.ViewRoutes(snap, about), nil
 }
 
 func (s *Server) getRoute(r *http.Request) (any, error) {
 	name := r.PathValue("route")
-	snap, about, err := s.readSnapshot(r.Context())
+	snap, about, err := s.views.ReadSnapshot(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	for _, v := range s.viewRoutes(snap, about).Routes {
+	for _, v := range s.views.ViewRoutes(snap, about).Routes {
 		if v.Name == name {
-			v.Health = &Health{snap.healthChecks(&v, about)}
+			v.Health = &Health{Checks: snap.HealthChecks(&v, about)}
 			stored := snap.Routes[name]
 			spec, _, err := s.cfg.Catalog.Describe(name, stored.Spec)
 			if err == nil && stored.CheckFormat(name) == nil {
@@ -135,28 +116,21 @@ func CheckpointsView(name, store string, list []catalog.Checkpoint) Checkpoints 
 		out.Checkpoints = append(out.Checkpoints, v)
 	}
 
-	slices.SortFunc(out.Checkpoints, func(a, b Checkpoint) int { return comparePartitions(a.Partition, b.Partition) })
+	slices.SortFunc(out.Checkpoints, func(a, b Checkpoint) int { return view.ComparePartitions(a.Partition, b.Partition) })
 	return out
 }
 
-// File is the JSON body of apply, validate and explain. A body with another content type is
-// the text of the file. Variables and overrides (route.OverridePrefix) come only from Env,
-// since the caller may not read the environment of the node.
-type File struct {
-	Name string            `json:"name,omitempty"`
-	Text string            `json:"text"`
-	Env  map[string]string `json:"env,omitempty"`
-}
+// fileEnv is the Env of a File.
+type fileEnv map[string]string
 
-func (f File) lookupEnv(name string) (string, bool) {
-	v, ok := f.Env[name]
+func (e fileEnv) lookup(name string) (string, bool) {
+	v, ok := e[name]
 	return v, ok
 }
 
-// parseOverrides returns the overrides in Env.
-func (f File) parseOverrides() []route.Override {
+func (e fileEnv) parseOverrides() []route.Override {
 	var environ []string
-	for name, value := range f.Env {
+	for name, value := range e {
 		environ = append(environ, name+"="+value)
 	}
 
@@ -197,7 +171,7 @@ func (s *Server) applyFile(r *http.Request) (any, error) {
 	}
 
 	opts := catalog.ApplyOptions{
-		Position: catalog.Position(q.Get("position")), DryRun: dry, File: f.Name, LookupEnv: f.lookupEnv, Overrides: f.parseOverrides(),
+		Position: catalog.Position(q.Get("position")), DryRun: dry, File: f.Name, LookupEnv: fileEnv(f.Env).lookup, Overrides: fileEnv(f.Env).parseOverrides(),
 		Prune: f.Prune, Atomic: f.Atomic,
 	}
 	results, err := s.cfg.Catalog.Apply(r.Context(), []byte(f.Text), opts)
@@ -232,7 +206,7 @@ func (s *Server) validateFile(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	_, _, err = s.cfg.Catalog.Explain([]byte(f.Text), f.Name, f.lookupEnv, f.parseOverrides())
+	_, _, err = s.cfg.Catalog.Explain([]byte(f.Text), f.Name, fileEnv(f.Env).lookup, fileEnv(f.Env).parseOverrides())
 	return empty{}, err
 }
 
@@ -242,7 +216,7 @@ func (s *Server) explainFile(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	list, warnings, err := s.cfg.Catalog.Explain([]byte(f.Text), f.Name, f.lookupEnv, f.parseOverrides())
+	list, warnings, err := s.cfg.Catalog.Explain([]byte(f.Text), f.Name, fileEnv(f.Env).lookup, fileEnv(f.Env).parseOverrides())
 	if err != nil {
 		return nil, err
 	}

@@ -2,30 +2,23 @@ package api
 
 import (
 	"cmp"
+	"context"
+	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/doctor"
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
+	"github.com/mqbridge/mqb/lease"
 )
-
-// Events is the answer of GET /v1/events: the recent events of all nodes that answered,
-// oldest first.
-type Events struct {
-	Events []events.Event `json:"events"`
-	// Unreachable lists the nodes that did not answer.
-	Unreachable []Unreachable `json:"unreachable,omitempty"`
-	// Cursor returns only newer events if the next call includes it.
-	Cursor string `json:"cursor"`
-}
-
-// Unreachable is a node, or the coordinator, that did not answer.
-type Unreachable struct {
-	Node  string `json:"node"`
-	Error string `json:"error"`
-}
 
 // listEvents returns the events of this node and, unless local=true, of all other nodes.
 func (s *Server) listEvents(r *http.Request) (any, error) {
@@ -50,7 +43,7 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 	}
 
 	query := url.Values{"local": {"true"}, "cursor": {q.Get("cursor")}}
-	answers, unreachable := askPeers[Events](r.Context(), s, peerTimeout, "/v1/events?"+query.Encode())
+	answers, unreachable := askPeers[Events](r.Context(), s, wire.PeerTimeout, "/v1/events?"+query.Encode())
 	out.Unreachable = unreachable
 	for _, a := range answers {
 		out.Events = append(out.Events, a.Events...)
@@ -120,4 +113,82 @@ func parseBool(q url.Values, name string) (bool, error) {
 	}
 
 	return b, nil
+}
+
+// runDoctor runs all checks. With local=true, it returns only the vitals of this node.
+func (s *Server) runDoctor(r *http.Request) (any, error) {
+	ctx := r.Context()
+	local, err := parseBool(r.URL.Query(), "local")
+	if err != nil {
+		return nil, err
+	}
+
+	if local {
+		if s.cfg.Vitals == nil {
+			return Vitals{Node: s.cfg.Node, Version: s.cfg.Version, Time: time.Now()}, nil
+		}
+
+		return s.cfg.Vitals(ctx), nil
+	}
+
+	return s.doctor.Run(ctx), nil
+}
+
+// newDoctor lets a doctor ask other nodes through the server.
+func (s *Server) newDoctor() *doctor.Doctor {
+	return &doctor.Doctor{
+		Node: s.cfg.Node, Catalog: s.cfg.Catalog, Coordinator: s.cfg.Coordinator, Keys: s.cfg.Keys, Views: s.views,
+		Vitals: s.cfg.Vitals, Members: s.cfg.Members, Digests: s.cfg.Digests, Etcd: s.cfg.Etcd,
+		ListNodes: s.listLiveNodes, AskOutage: s.viewOutage, AskSync: s.askSync,
+		AskVitals: func(ctx context.Context, nodes map[string]lease.Node, timeout time.Duration) (map[string]Vitals, map[string]error) {
+			return askNodes[Vitals](ctx, s, nodes, timeout, "/v1/doctor?local=true")
+		},
+		Verify: func(ctx context.Context, route string, req VerifyRequest) (CopyReport, error) {
+			return s.verifyRoute(ctx, route, req, false)
+		},
+	}
+}
+
+func (s *Server) listHistory(r *http.Request) (any, error) {
+	name, only := r.PathValue("route"), r.URL.Query().Get("partition")
+	e, err := s.cfg.Catalog.Get(r.Context(), name)
+	if err != nil {
+		return nil, err
+	}
+
+	out, err := s.views.ReadHistory(r.Context(), map[string]string{e.Route.UID: name}, s.cfg.Keys.Histories(e.Route.UID), s.cfg.Keys.Owners(name))
+	if err != nil || only == "" {
+		return out, err
+	}
+
+	out.Runs = slices.DeleteFunc(out.Runs, func(run Run) bool { return run.Partition != only })
+	if len(out.Runs) == 0 {
+		return nil, fmt.Errorf("route %s: history of partition %s: %w", name, only, catalog.ErrNotFound)
+	}
+
+	return out, nil
+}
+
+// listHistories returns the history of all routes, or of those in ?routes=a,b. It ignores unknown names,
+// since a route may be deleted between two calls of a client.
+func (s *Server) listHistories(r *http.Request) (any, error) {
+	keys := s.cfg.Keys
+	routes, err := view.ListByName[lease.Route](r.Context(), s.cfg.Coordinator, keys, keys.Routes())
+	if err != nil {
+		return nil, fmt.Errorf("read routes: %w", err)
+	}
+
+	wanted := maps.Keys(routes)
+	if filter := r.URL.Query().Get("routes"); filter != "" {
+		wanted = strings.SplitSeq(filter, ",")
+	}
+
+	names := map[string]string{}
+	for name := range wanted {
+		if route, ok := routes[name]; ok {
+			names[route.UID] = name
+		}
+	}
+
+	return s.views.ReadHistory(r.Context(), names, keys.AllHistories(), keys.Owners())
 }

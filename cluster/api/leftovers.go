@@ -1,24 +1,10 @@
 package api
 
-import (
-	"net/http"
-
-	"github.com/mqbridge/mqb/cluster/catalog"
-)
-
-// Leftovers is the answer of GET /v1/routes/{route}/leftovers, and of the calls that delete a route.
-type Leftovers struct {
-	Leftovers []catalog.Leftover `json:"leftovers,omitempty"`
-}
-
-// PurgeRequest is the body of POST /v1/routes/{route}/purge.
-type PurgeRequest struct {
-	DiscardOutbox bool `json:"discard_outbox,omitempty"`
-}
+import "net/http"
 
 func (s *Server) listLeftovers(r *http.Request) (any, error) {
 	list, err := s.cfg.Catalog.Leftovers(r.Context(), r.PathValue("route"))
-	return Leftovers{list}, err
+	return Leftovers{Leftovers: list}, err
 }
 
 func (s *Server) deleteRoute(r *http.Request) (any, error) {
@@ -52,17 +38,11 @@ func (s *Server) purgeRoute(r *http.Request, req PurgeRequest) (any, error) {
 	}
 
 	addAuditAttrs(r, "discard_outbox", req.DiscardOutbox, "removed", removed)
-	return Leftovers{list}, err
-}
-
-// Pruned is the answer to POST /v1/checkpoints/prune.
-type Pruned struct {
-	// Prefixes begin the keys of checkpoint records. There is one for each deleted route.
-	Prefixes []string `json:"prefixes"`
+	return Leftovers{Leftovers: list}, err
 }
 
 func (s *Server) pruneCheckpoints(r *http.Request) (any, error) {
 	prefixes, err := s.cfg.Catalog.PruneCheckpoints(r.Context())
 	addAuditAttrs(r, "routes", len(prefixes))
-	return Pruned{append([]string{}, prefixes...)}, err
+	return Pruned{Prefixes: append([]string{}, prefixes...)}, err
 }

@@ -7,28 +7,6 @@ import (
 	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
-// ExcludeRequest is the body of an exclude or include call.
-type ExcludeRequest struct {
-	// Route is empty for all routes.
-	Route string `json:"route,omitempty"`
-}
-
-// MoveRequest is the body of a move call or, without To, of a release call.
-type MoveRequest struct {
-	Partition string `json:"partition"`
-	To        string `json:"to,omitempty"`
-}
-
-// RemovedNode counts what was removed with a node.
-type RemovedNode struct {
-	Node string `json:"node"`
-	// Member is true if the node was a member of the embedded raft.
-	Member     bool `json:"member"`
-	Orders     int  `json:"orders"`
-	Pins       int  `json:"pins"`
-	Partitions int  `json:"partitions"`
-}
-
 func (s *Server) drainNode(r *http.Request) (any, error) {
 	return empty{}, s.cfg.Catalog.Drain(r.Context(), r.PathValue("node"))
 }
@@ -94,4 +72,25 @@ func (s *Server) removeNode(r *http.Request) (any, error) {
 	}
 
 	return RemovedNode{Node: node, Member: member, Orders: f.Orders, Pins: f.Pins, Partitions: f.Partitions}, nil
+}
+
+// leaveCluster makes the node hand over its partitions before a stop. It still answers calls.
+func (s *Server) leaveCluster(r *http.Request) (any, error) {
+	if s.cfg.Leave == nil {
+		return nil, &Error{Message: "this node cannot hand over its partitions before it stops", Code: CodeRefused}
+	}
+
+	return empty{}, s.cfg.Leave(r.Context())
+}
+
+func (s *Server) triggerRoute(r *http.Request) (any, error) {
+	setsBack, err := parseBool(r.URL.Query(), "set_back")
+	if err != nil {
+		return nil, err
+	}
+
+	name := r.PathValue("route")
+	number, err := s.cfg.Catalog.Trigger(r.Context(), name, catalog.TriggerOptions{SetsBack: setsBack})
+
+	return Triggered{Route: name, Run: number}, err
 }

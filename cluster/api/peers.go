@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/cluster/lifeline"
 	"github.com/mqbridge/mqb/internal/dial/httpclient"
 	"github.com/mqbridge/mqb/internal/lib/limit"
@@ -20,12 +22,8 @@ import (
 	"github.com/mqbridge/mqb/lease"
 )
 
-const (
-	// peerTimeout limits a call to another node.
-	peerTimeout = 2 * time.Second
-	// maxPeerBytes limits the answer of another node (invariant 8).
-	maxPeerBytes = 8 << 20
-)
+// maxPeerBytes limits the answer of another node (invariant 8).
+const maxPeerBytes = 8 << 20
 
 // Headers that name the process that has answered. An address doesn't: in containers, every node may
 // advertise 127.0.0.1:7070, and a node that asks its peers then asks itself.
@@ -39,24 +37,10 @@ func (s *Server) signAnswer(w http.ResponseWriter) {
 	w.Header().Set(instanceHeader, s.cfg.Instance)
 }
 
-// wrongPeerError means that another process answers at the address of a node.
-type wrongPeerError struct {
-	asked    lease.Node
-	answered string
-}
-
-func (e *wrongPeerError) Error() string {
-	if e.answered == e.asked.Name {
-		return "another process with its name answers at its address " + e.asked.Address
-	}
-
-	return fmt.Sprintf("node %s answers at its address %s", e.answered, e.asked.Address)
-}
-
 func (s *Server) listLiveNodes(ctx context.Context) (map[string]lease.Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wire.PeerTimeout)
 	defer cancel()
-	return listByName[lease.Node](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Nodes())
+	return view.ListByName[lease.Node](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Nodes())
 }
 
 // askPeers sends the same request to every other live node, in parallel. If the coordinator
@@ -122,7 +106,7 @@ func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v an
 			return nil
 		}
 
-		return &wrongPeerError{asked: node, answered: cmp.Or(name, "?")}
+		return &wire.WrongPeerError{Asked: node, Answered: cmp.Or(name, "?")}
 	}
 
 	// Earlier releases tell only their name.
@@ -132,7 +116,7 @@ func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v an
 	}
 
 	if version.Node != node.Name || version.Cluster != s.cfg.Cluster {
-		return &wrongPeerError{asked: node, answered: version.Node}
+		return &wire.WrongPeerError{Asked: node, Answered: version.Node}
 	}
 
 	return nil
@@ -170,7 +154,7 @@ func readAnswer(resp *http.Response, v any) error {
 
 // requestPeer sends a request without TLS. It keeps no connections, since calls are rare.
 func requestPeer(ctx context.Context, address, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil) // #nosec G704 -- the address is that of a member, and callers escape the path
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil) // #nosec G704 -- the address belongs to a member, and callers escape the path
 	if err != nil {
 		return nil, err
 	}
@@ -186,4 +170,38 @@ func withoutURL(err error) error {
 	}
 
 	return err
+}
+
+// contactPath is where a node tells the others whether it reaches the coordinator. Older releases don't know it.
+const contactPath = "/v1/contact"
+
+type contact struct {
+	Cluster          string `json:"cluster"`
+	Node             string `json:"node"`
+	LacksCoordinator bool   `json:"lacks_coordinator"`
+}
+
+func (s *Server) getContact(*http.Request) (any, error) {
+	return contact{Cluster: s.cfg.Cluster, Node: s.cfg.Node, LacksCoordinator: s.cfg.LacksCoordinator != nil && s.cfg.LacksCoordinator()}, nil
+}
+
+// AskContact implements cluster.Config.AskPeer. A process that has replaced the node since may answer for it.
+func (s *Server) AskContact(ctx context.Context, node lease.Node) (lacksCoordinator bool, err error) {
+	var answer contact
+	resp, err := s.cfg.Contact(ctx, node.Address, contactPath)
+	if err == nil {
+		err = readAnswer(resp, &answer)
+	}
+
+	if refusal, ok := errors.AsType[*Error](err); ok && refusal.Code == CodeNotFound {
+		return false, errors.New("it runs an earlier release")
+	} else if err != nil {
+		return false, withoutURL(err)
+	}
+
+	if answer.Node != node.Name || answer.Cluster != s.cfg.Cluster {
+		return false, &wire.WrongPeerError{Asked: node, Answered: answer.Node}
+	}
+
+	return answer.LacksCoordinator, nil
 }

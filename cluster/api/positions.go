@@ -1,11 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/resume/staleread"
+	"github.com/mqbridge/mqb/message"
 )
 
 // Positions shows and moves the positions of routes. It answers the calls of a node, and also works on a data
@@ -72,4 +75,13 @@ func (p Positions) AdoptCheckpoints(ctx context.Context, name string, req AdoptR
 	}
 
 	return out, nil
+}
+
+// PositionText formats a position for display, if possible as a plain number.
+func PositionText(p message.Position) string {
+	if _, ok := p.Number(); ok {
+		return cmp.Or(strings.TrimLeft(p.Sort, "0"), "0")
+	}
+
+	return p.Sort
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/preview"
 	"github.com/mqbridge/mqb/connectors"
@@ -30,74 +31,16 @@ const (
 	previewWait, previewTimeout = 5 * time.Second, 12 * time.Second
 )
 
-// PreviewRequest is the body of POST /v1/routes/{route}/preview.
-type PreviewRequest struct {
-	// Limit is the highest number of records, at most 100; 0 means 10.
-	Limit int `json:"limit,omitempty"`
-	// Since is a time or a duration, as for mqbctl preview --since. Without it, the oldest records are read.
-	Since string `json:"since,omitempty"`
-}
-
-// Preview has real records of a route's input, and what its steps make of them.
-type Preview struct {
-	Route string `json:"route"`
-	// Node has read the records.
-	Node    string          `json:"node"`
-	Records []PreviewRecord `json:"records"`
-	// Notes say how the preview differs from a run, and what the input and the steps warn of.
-	Notes []string `json:"notes,omitempty"`
-	// Error ended the preview after the first record.
-	Error string `json:"error,omitempty"`
-}
-
-// PreviewRecord is a record of the input.
-type PreviewRecord struct {
-	Partition string         `json:"partition"`
-	Ordinal   int64          `json:"ordinal"`
-	Before    PreviewMessage `json:"before"`
-	// Steps are in running order, and include the outputs that the record reaches. A step appears several
-	// times if the record has been split. Steps that only set the pace, such as limiter, are left out.
-	Steps []PreviewStep `json:"steps"`
-}
-
-// PreviewStep says what one step does with a record.
-type PreviewStep struct {
-	// Kind and Type are those of a Step.
-	Kind string `json:"kind"`
-	Type string `json:"type"`
-	// Output names one of several outputs, if the step belongs to it.
-	Output string `json:"output,omitempty"`
-	// Outcome is passed, filtered, merged, dead_letter, dropped, stops_route or not_run.
-	Outcome string `json:"outcome"`
-	Reason  string `json:"reason,omitempty"`
-	// After is the message that passes the step. It is nil for all other outcomes.
-	After *PreviewMessage `json:"after,omitempty"`
-	// Changed is true if After differs from the message that the step got.
-	Changed bool `json:"changed,omitempty"`
-}
-
-// PreviewMessage is a message for display. A key or a value of Metadata that isn't UTF-8 is quoted, with escapes.
-type PreviewMessage struct {
-	// Payload is in base64 if Base64 is true, because it isn't UTF-8.
-	Payload string `json:"payload"`
-	Base64  bool   `json:"base64,omitempty"`
-	// Size is the length of the whole payload in bytes. If Truncated is true, Payload has only its start.
-	Size      int               `json:"size"`
-	Truncated bool              `json:"truncated,omitempty"`
-	Key       string            `json:"key,omitempty"`
-	Metadata  map[string]string `json:"metadata,omitempty"`
-}
-
 // previewRoute runs a preview on a node that has the input.
 func (s *Server) previewRoute(r *http.Request, req PreviewRequest) (any, error) {
 	ctx, name := r.Context(), r.PathValue("route")
-	options, err := req.options()
+	options, err := previewOptions(req)
 	if err != nil {
 		return nil, err
 	}
 
 	path := routePath(name) + "/preview/local?" + url.Values{"limit": {strconv.Itoa(options.Limit)}, "since": {req.Since}}.Encode()
-	answer, err := callAtRoute(ctx, s, name, path, previewTimeout+peerTimeout, func() (Preview, error) { return s.runPreview(ctx, name, options) })
+	answer, err := callAtRoute(ctx, s, name, path, previewTimeout+wire.PeerTimeout, func() (Preview, error) { return s.runPreview(ctx, name, options) })
 	addAuditAttrs(r, "records", len(answer.Records))
 
 	return answer, err
@@ -111,7 +54,7 @@ func (s *Server) previewForPeer(r *http.Request) (any, error) {
 		return nil, &Error{Message: "limit must be a number", Code: CodeUsage}
 	}
 
-	options, err := PreviewRequest{Limit: limit, Since: q.Get("since")}.options()
+	options, err := previewOptions(PreviewRequest{Limit: limit, Since: q.Get("since")})
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +62,7 @@ func (s *Server) previewForPeer(r *http.Request) (any, error) {
 	return s.runPreview(r.Context(), r.PathValue("route"), options)
 }
 
-func (req PreviewRequest) options() (options preview.Options, err error) {
+func previewOptions(req PreviewRequest) (options preview.Options, err error) {
 	options = preview.Options{Limit: cmp.Or(req.Limit, defaultPreviewRecords), Timeout: previewWait, Trace: true}
 	if options.Limit < 1 || options.Limit > maxPreviewRecords {
 		return options, &Error{Message: fmt.Sprintf("limit must be from 1 to %d", maxPreviewRecords), Code: CodeUsage}

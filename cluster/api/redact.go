@@ -1,42 +1,23 @@
 package api
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/api/internal/doctor"
+	"github.com/mqbridge/mqb/cluster/api/internal/redact"
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/lease"
 )
 
-// The role read and the metrics get no values of records (invariant 14). Servers quote values in their errors, in any
-// form and language, so no pattern can find them. Instead, no text of a connector is passed on: mqb describes the
-// cause of the error in its own words. The node that answers does this, so it also holds for what older nodes report.
-
-const (
-	// hidden replaces a value.
-	hidden = "hidden"
-	// whoSeesMore follows each text that replaces an error.
-	whoSeesMore = " (the role operate sees the full error)"
-)
-
-type fullTextKey struct{}
-
-// withFullText marks the context of a client that may see records. Without the mark, a request is redacted.
-func withFullText(ctx context.Context) context.Context {
-	return context.WithValue(ctx, fullTextKey{}, true)
-}
-
-func hasFullText(ctx context.Context) bool { return ctx.Value(fullTextKey{}) != nil }
-
 // writeRedacted sends the result of a call to a client that may not see records.
 func writeRedacted(w http.ResponseWriter, answer any, err error) {
 	if err != nil {
-		writeError(w, redactError(err))
+		writeError(w, redact.Error(err))
 		return
 	}
 
@@ -59,72 +40,36 @@ func redactAnswer(answer any) (_ any, ok bool) {
 	case Route:
 		return redactRoute(v), true
 	case Routes:
-		v.Routes = mapList(v.Routes, redactRoute)
+		v.Routes = redact.Each(v.Routes, redactRoute)
 		return v, true
 	case History:
-		v.Runs = mapList(v.Runs, redactRun)
+		v.Runs = redact.Each(v.Runs, redactRun)
 		return v, true
 	case Events:
-		v.Events = mapList(v.Events, redactEvent)
+		v.Events = redact.Each(v.Events, redactEvent)
 		return v, true
 	case Checkpoints:
-		v.Checkpoints = mapList(v.Checkpoints, redactCheckpoint)
+		v.Checkpoints = redact.Each(v.Checkpoints, redactCheckpoint)
 		return v, true
 	case Doubts:
-		v.Doubts = mapList(v.Doubts, redactDoubt)
+		v.Doubts = redact.Each(v.Doubts, redactDoubt)
 		return v, true
 	case SyncProgress:
-		v.Tables = mapList(v.Tables, redactTable)
+		v.Tables = redact.Each(v.Tables, redactTable)
 		return v, true
 	case Groups:
-		v.Groups = mapList(v.Groups, redactGroup)
+		v.Groups = redact.Each(v.Groups, redactGroup)
 		return v, true
 	case WaitingLetters:
 		return redactLetters(v), true
 	case Report:
-		v.Checks = mapList(v.Checks, redactCheck)
+		v.Checks = redact.Each(v.Checks, doctor.Redact)
 		return v, true
 	case Vitals:
 		return redactVitals(v), true
 	}
 
 	return nil, false
-}
-
-// mapList keeps the difference between an empty list and none, which JSON shows.
-func mapList[T any](list []T, redact func(T) T) []T {
-	list = slices.Clone(list)
-	for i := range list {
-		list[i] = redact(list[i])
-	}
-
-	return list
-}
-
-// replaceError returns summary instead of the text of an error, or "" if there is no error.
-func replaceError(text, summary string) string {
-	if text == "" {
-		return ""
-	}
-
-	return summary + whoSeesMore
-}
-
-// redactError keeps the messages about the request, the configuration and the coordinator.
-func redactError(err error) *Error {
-	e := AsError(err)
-	switch {
-	case e.Code == CodeUsage, e.Code == CodeNotFound, e.Code == CodeInvalid, e.Hint == outageHint:
-		return e
-	case errors.Is(err, lease.ErrUnavailable):
-		return &Error{Message: "the coordinator does not answer" + whoSeesMore, Code: e.Code, Hint: e.Hint}
-	case e.Code == CodeUnreachable:
-		return &Error{Message: "a server or a node does not answer" + whoSeesMore, Code: e.Code, Hint: e.Hint}
-	case e.Code == CodeRefused:
-		return &Error{Message: "the request is refused" + whoSeesMore, Code: e.Code, Hint: e.Hint}
-	}
-
-	return &Error{Message: "the request has failed" + whoSeesMore, Code: e.Code, Hint: e.Hint}
 }
 
 func redactRoute(r Route) Route {
@@ -142,9 +87,9 @@ func redactRun(run Run) Run {
 	case run.End == "", run.End == "ended", run.End == lease.EndLost:
 	case word == "done", word == "released", word == "drained", word == "gate", word == "fence":
 	case word == "panic", word == "sink":
-		run.End = word + ": " + summarizeCause(run.cause.Outline())
+		run.End = word + ": " + redact.Summarize(wire.CauseOf(run).Outline())
 	default:
-		run.End = "error: " + summarizeCause(run.cause.Outline())
+		run.End = "error: " + redact.Summarize(wire.CauseOf(run).Outline())
 	}
 
 	return run
@@ -162,7 +107,7 @@ func redactEvent(e events.Event) events.Event {
 	switch {
 	case e.Text == "", slices.Contains(plainEvents, e.Kind):
 	case e.Kind == events.Kind(actors.EventFailed), e.Kind == events.Kind(actors.EventQuarantined):
-		e.Text = summarizeCause(e.Cause)
+		e.Text = redact.Summarize(e.Cause)
 	default:
 		e.Text = "the role operate sees the text"
 	}
@@ -172,9 +117,9 @@ func redactEvent(e events.Event) events.Event {
 
 // redactCheckpoint also hides the identity of the source, which a connector may take from its first record.
 func redactCheckpoint(c Checkpoint) Checkpoint {
-	c.Position, c.Error = redactPosition(c.Position), replaceError(c.Error, "the record can't be read")
+	c.Position, c.Error = redact.Position(c.Position), redact.ReplaceError(c.Error, "the record can't be read")
 	if c.Source != "" {
-		c.Source = hidden
+		c.Source = redact.Hidden
 	}
 
 	return c
@@ -182,17 +127,17 @@ func redactCheckpoint(c Checkpoint) Checkpoint {
 
 // redactDoubt hides the key, which a handler makes from the values of a record.
 func redactDoubt(d Doubt) Doubt {
-	d.Key, d.Cause = hidden, replaceError(d.Cause, "the effect has no stored result")
+	d.Key, d.Cause = redact.Hidden, redact.ReplaceError(d.Cause, "the effect has no stored result")
 	return d
 }
 
 func redactTable(t SyncTable) SyncTable {
-	t.Error = replaceError(t.Error, "the table is refused, or must be copied again")
-	t.Unlogged, t.Fix = replaceError(t.Unlogged, "some changes of the table are not synced"), ""
+	t.Error = redact.ReplaceError(t.Error, "the table is refused, or must be copied again")
+	t.Unlogged, t.Fix = redact.ReplaceError(t.Unlogged, "some changes of the table are not synced"), ""
 	if t.Audit != nil {
 		t.Audit = new(*t.Audit)
-		t.Audit.Difference, t.Audit.Fix = replaceError(t.Audit.Difference, "the target differs from the source"), ""
-		t.Audit.Problem = replaceError(t.Audit.Problem, "some rows were not compared")
+		t.Audit.Difference, t.Audit.Fix = redact.ReplaceError(t.Audit.Difference, "the target differs from the source"), ""
+		t.Audit.Problem = redact.ReplaceError(t.Audit.Problem, "some rows were not compared")
 	}
 
 	return t
@@ -201,7 +146,7 @@ func redactTable(t SyncTable) SyncTable {
 func redactLetters(all WaitingLetters) WaitingLetters {
 	out := WaitingLetters{Routes: make(map[string]RouteLetters, len(all.Routes))}
 	for name, letters := range all.Routes {
-		letters.DLQs, letters.Error = slices.Clone(letters.DLQs), replaceError(letters.Error, "the dlq can't be read")
+		letters.DLQs, letters.Error = slices.Clone(letters.DLQs), redact.ReplaceError(letters.Error, "the dlq can't be read")
 		for i := range letters.DLQs {
 			letters.DLQs[i].Reason = ""
 		}
@@ -212,25 +157,10 @@ func redactLetters(all WaitingLetters) WaitingLetters {
 	return out
 }
 
-// plainChecks have no text of a connector. Those about routes use a redacted Snapshot, and checkSync redacts its own.
-var plainChecks = []string{
-	checkQuorum, checkCoordinator, checkOutage, checkSize, checkAlarm, checkCompaction, checkWrite, checkScheduler, checkNode, checkAddress,
-	checkLease, checkClock, checkVersions, checkDisk, checkLoad, checkRoute, checkFields, checkSlot, checkTables, checkDefaults, checkScale,
-}
-
-// redactCheck keeps the advice, so a check must put errors only into its detail.
-func redactCheck(c Check) Check {
-	if c.Verdict != VerdictOK && !slices.Contains(plainChecks, c.Check) {
-		c.Detail = replaceError(c.Detail, "the check has found a problem")
-	}
-
-	return c
-}
-
 func redactVitals(v Vitals) Vitals {
 	if v.RoutesFile != nil {
 		v.RoutesFile = new(*v.RoutesFile)
-		v.RoutesFile.Errors = mapList(v.RoutesFile.Errors, func(text string) string { return replaceError(text, "a part of the file is not applied") })
+		v.RoutesFile.Errors = redact.Each(v.RoutesFile.Errors, func(text string) string { return redact.ReplaceError(text, "a part of the file is not applied") })
 	}
 
 	return v

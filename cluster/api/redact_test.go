@@ -2,8 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"reflect"
@@ -12,10 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/cluster/api/internal/redact"
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/dlq"
-	"github.com/mqbridge/mqb/connectors"
-	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/lease"
 )
 
@@ -79,9 +76,9 @@ var shownFields = strings.Fields(`
 // Hazard: a new field passes the text of a connector on. An older node or a plugin may put a value into any text.
 func TestEachTextIsRedactedOrKnownToHaveNoValues(t *testing.T) {
 	status := lease.NodeStatus{Partitions: planted[[]lease.PartitionStatus](), Idle: planted[[]lease.PartitionStatus](), Routes: planted[[]lease.RouteStatus]()}
-	snap := Snapshot{Statuses: map[string]lease.NodeStatus{"n1": status}, totals: map[partitionKey]lease.Totals{{}: planted[lease.Totals]()}}
-	snap.redact()
-	redacted := []any{snap.Statuses, snap.totals[partitionKey{}], redactStatuses(status.Partitions)}
+	snap := view.Snapshot{Statuses: map[string]lease.NodeStatus{"n1": status}, Totals: map[view.Key]lease.Totals{{}: planted[lease.Totals]()}}
+	snap.Redact()
+	redacted := []any{snap.Statuses, snap.Totals[view.Key{}], redact.Statuses(status.Partitions)}
 
 	for _, answer := range []any{
 		planted[History](), planted[Events](), planted[Checkpoints](), planted[Doubts](), planted[SyncProgress](),
@@ -108,48 +105,6 @@ func TestAnAnswerOfANewTypeIsNotSentToTheRoleRead(t *testing.T) {
 	writeRedacted(answer, dlq.Count{Reason: "4000123412341234"}, nil)
 	if answer.Code != http.StatusForbidden || strings.Contains(answer.Body.String(), "4000") {
 		t.Errorf("got %d %s", answer.Code, answer.Body)
-	}
-}
-
-func TestAFailedCallKeepsItsCodeButNoWordsOfAServer(t *testing.T) {
-	quoting := errors.New("Wert »4000123412341234« ist ungültig")
-	for _, err := range []error{
-		quoting, connectors.Connection(quoting), &catalog.Refusal{Route: "r", Reason: quoting.Error()}, errors.Join(lease.ErrUnavailable, quoting),
-		&Error{Message: quoting.Error(), Details: []string{quoting.Error()}, Code: CodeFailed}, // from another node
-	} {
-		if got := redactError(err); got.Code != AsError(err).Code || strings.Contains(got.Error(), "4000") || !strings.Contains(got.Message, "role operate") {
-			t.Errorf("%v became %+v", err, got)
-		}
-	}
-
-	if got := redactError(fmt.Errorf("route r: %w", catalog.ErrNotFound)); !strings.Contains(got.Message, "route r") {
-		t.Errorf("an unknown route became %+v", got)
-	}
-}
-
-func TestARedactedErrorSaysWhatHasFailed(t *testing.T) {
-	redactor := statusRedactor{spec: "output: {sqlx: {url: mysql://app@db/shop, table: orders}}"}
-	for want, why := range map[string]cause.Cause{
-		`the output archive refuses the field "age" of a record`: {Kind: cause.BadRecord, Side: cause.Output, Leg: "archive", Field: "age", Place: "id 17"},
-		"the table shop.orders of the output does not exist":     {Kind: cause.Missing, Side: cause.Output, Object: "table shop.orders"},
-		"the topic of the output does not exist":                 {Kind: cause.Missing, Side: cause.Output, Object: "topic orders.ann"},
-		"the input lacks something that the route names":         {Kind: cause.Missing, Side: cause.Input, Object: "ann"},
-		"the output refuses the password of user app":            {Kind: cause.Password, Side: cause.Output, Object: "user app"},
-		"the output refuses the password":                        {Kind: cause.Password, Side: cause.Output, Object: "user ann"},
-		"the route keeps failing":                                {},
-	} {
-		if got := redactor.redactPartition(lease.PartitionStatus{Error: "ann", Cause: why}).Error; got != want+whoSeesMore {
-			t.Errorf("got  %s\nwant %s", got, want)
-		}
-	}
-}
-
-func TestOnlyPositionsThatCountAreShown(t *testing.T) {
-	for position, want := range map[string]string{"": "", "17": "17", "001!00000000000000000017": "001!00000000000000000017",
-		"#02616e6e": hidden, "00004000123412341234 00000001": hidden, "001!#02616e6e": hidden} {
-		if got := redactPosition(position); got != want {
-			t.Errorf("%q became %q", position, got)
-		}
 	}
 }
 

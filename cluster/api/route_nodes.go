@@ -8,12 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/lease"
 )
 
 // listOwners returns the names of the nodes that own partitions of a route.
 func (s *Server) listOwners(ctx context.Context, route string) (map[string]bool, error) {
-	owners, err := listByPartition[lease.Owner](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Owners(route))
+	owners, err := view.ListByPartition[lease.Owner](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Owners(route))
 	if err != nil {
 		return nil, fmt.Errorf("read owners: %w", err)
 	}
@@ -28,7 +29,7 @@ func (s *Server) listOwners(ctx context.Context, route string) (map[string]bool,
 
 // listHosts returns the names of the nodes that have data of a route on their disks.
 func (s *Server) listHosts(ctx context.Context, route string) (map[string]bool, error) {
-	partitions, err := listByPartition[lease.Partition](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Partitions(route))
+	partitions, err := view.ListByPartition[lease.Partition](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Partitions(route))
 	if err != nil {
 		return nil, fmt.Errorf("read partitions: %w", err)
 	}

@@ -10,12 +10,17 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/mqbridge/mqb/actors"
+	"github.com/mqbridge/mqb/cluster/api/internal/doctor"
+	"github.com/mqbridge/mqb/cluster/api/internal/redact"
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/events"
 	"github.com/mqbridge/mqb/cluster/internal/slowcall"
@@ -108,11 +113,10 @@ type Config struct {
 // Server is the HTTP API of a node.
 type Server struct {
 	cfg                     Config
-	about                   aboutCache
-	details                 detailCache
+	views                   *view.Reader
+	doctor                  *doctor.Doctor
 	letters, lettersOnNode  letterCounter
 	requestSlots            chan struct{}
-	lags                    lagMeter
 	syncSlots, previewSlots chan struct{}
 	quickSlots              chan struct{}
 	isVerifying             atomic.Bool
@@ -132,8 +136,12 @@ func New(cfg Config) *Server {
 		cfg.Contact = cfg.Peer
 	}
 
-	return &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),
-		syncSlots: make(chan struct{}, maxSyncReads), previewSlots: make(chan struct{}, maxPreviews), quickSlots: make(chan struct{}, maxQuickChecks)}
+	s := &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),
+		syncSlots: make(chan struct{}, wire.MaxSyncReads), previewSlots: make(chan struct{}, maxPreviews), quickSlots: make(chan struct{}, wire.MaxQuickChecks)}
+	s.views = &view.Reader{Catalog: cfg.Catalog, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Pulses: cfg.Pulses, Rates: cfg.Rates}
+	s.doctor = s.newDoctor()
+
+	return s
 }
 
 // HTTP returns an HTTP server with limits for time, size and connections. The caller starts
@@ -324,7 +332,7 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
 		if s.maySeeRecords(r) {
-			ctx = withFullText(ctx)
+			ctx = redact.WithFullText(ctx)
 		}
 
 		r = r.WithContext(ctx)
@@ -335,7 +343,7 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 		}
 
 		switch {
-		case !hasFullText(ctx):
+		case !redact.HasFullText(ctx):
 			writeRedacted(w, v, err)
 		case err != nil:
 			writeError(w, AsError(err))
@@ -387,5 +395,15 @@ func readJSON(r *http.Request, v any) error {
 		return &Error{Message: fmt.Sprintf("the request is larger than %d bytes", tooBig.Limit), Code: CodeUsage}
 	}
 
-	return &Error{Message: "invalid request body: " + err.Error(), Code: CodeUsage}
+	// The decoder may name the type, and clients know it by its alias.
+	return &Error{Message: "invalid request body: " + strings.Replace(err.Error(), "of type wire.", "of type api.", 1), Code: CodeUsage}
+}
+
+// catchPanic turns a panic into an error, and must be deferred. The console and the count of dead letters run
+// connectors in goroutines that net/http doesn't protect. Only the log gets the value, since it may quote a record.
+func (s *Server) catchPanic(err *error) {
+	if value := recover(); value != nil {
+		s.cfg.Log.Error("request ended by a panic", "error", value, "stack", string(debug.Stack()))
+		*err = fmt.Errorf("internal error: see the log of node %s", s.cfg.Node)
+	}
 }

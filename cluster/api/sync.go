@@ -5,52 +5,12 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/redact"
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
+	"github.com/mqbridge/mqb/cluster/internal/slowcall"
+	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 )
-
-const (
-	syncTimeout = 10 * time.Second
-	// maxSyncReads limits the connections that clients with the role read can cause.
-	maxSyncReads = 4
-)
-
-// SyncProgress is the answer of GET /v1/routes/{route}/sync.
-type SyncProgress struct {
-	Tables []SyncTable `json:"tables"`
-	// SlotBytes is how much log the source keeps for the sync; -1 is unknown.
-	SlotBytes int64 `json:"slot_bytes"`
-	// Slot names the replication slot, if the source has one.
-	Slot string `json:"slot,omitempty"`
-}
-
-// SyncTable is the progress of one table.
-type SyncTable struct {
-	Name string `json:"name"`
-	// State is waiting, copying, indexing, catching up, following, partial, refused or gone.
-	State string `json:"state"`
-	// Rows have been copied, of an estimated Total. Each is -1 if it is unknown, as it is outside of a copy.
-	Rows  int64  `json:"rows"`
-	Total int64  `json:"total"`
-	Error string `json:"error,omitempty"`
-	// Unlogged says which of its changes can't be followed, in any state. Fix is SQL for the source, or a comment.
-	Unlogged string `json:"unlogged,omitempty"`
-	Fix      string `json:"fix,omitempty"`
-	// Audit is nil unless the sync has verify_every, and the table was copied.
-	Audit *SyncAudit `json:"audit,omitempty"`
-}
-
-// SyncAudit is what the comparisons of a table with its source have found.
-type SyncAudit struct {
-	// Rows is the last count in the source; -1 is unknown.
-	Rows int64 `json:"rows"`
-	// EqualAt is when it was last found equal. It is zero if that hasn't happened since its last copy or repair.
-	EqualAt time.Time `json:"equal_at,omitzero"`
-	// Difference says how the target differs, and Problem why the last comparison gave no result.
-	Difference string `json:"difference,omitempty"`
-	Problem    string `json:"problem,omitempty"`
-	// Fix is the remedy for the Difference.
-	Fix string `json:"fix,omitempty"`
-}
 
 // getSync asks a node that runs the sync, unless local=true.
 func (s *Server) getSync(r *http.Request) (any, error) {
@@ -69,11 +29,11 @@ func (s *Server) getSync(r *http.Request) (any, error) {
 
 func (s *Server) askSync(ctx context.Context, name string) (SyncProgress, error) {
 	local := func() (SyncProgress, error) { return s.readSync(ctx, name) }
-	return callAtRoute(ctx, s, name, routePath(name)+"/sync?local=true", syncTimeout+peerTimeout, local)
+	return callAtRoute(ctx, s, name, routePath(name)+"/sync?local=true", wire.SyncTimeout+wire.PeerTimeout, local)
 }
 
 func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error) {
-	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	ctx, cancel := context.WithTimeout(ctx, wire.SyncTimeout)
 	defer cancel()
 
 	if wait.Send(ctx, s.syncSlots, struct{}{}) != nil {
@@ -92,4 +52,48 @@ func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error
 	}
 
 	return out, err
+}
+
+// listGroups asks a node that runs the route, unless local=true.
+func (s *Server) listGroups(r *http.Request) (any, error) {
+	ctx, name := r.Context(), r.PathValue("route")
+	isLocal, err := parseBool(r.URL.Query(), "local")
+	if err != nil {
+		return nil, err
+	}
+
+	local := func() (Groups, error) {
+		if wait.Send(ctx, s.syncSlots, struct{}{}) != nil {
+			return Groups{}, &Error{Message: "other requests wait for the servers of their routes", Code: CodeUnreachable, Hint: "try again"}
+		}
+
+		defer func() { <-s.syncSlots }()
+
+		groups, err := s.cfg.Catalog.Groups(ctx, name)
+		return Groups{Groups: append([]connectors.Group{}, groups...)}, err
+	}
+	if isLocal || s.cfg.Coordinator == nil { // mqbctl run has no other nodes
+		return local()
+	}
+
+	return callAtRoute(ctx, s, name, routePath(name)+"/groups?local=true", requestTimeout, local)
+}
+
+func (s *Server) handOverGroup(r *http.Request, req HandOverRequest) (any, error) {
+	const longest = slowcall.Timeout / 2
+	if req.Group == "" || req.WaitSeconds < 0 || req.WaitSeconds > longest.Seconds() {
+		return nil, &Error{Message: "a hand-over needs the name of a group, and waits from 0s to " + longest.String(), Code: CodeUsage}
+	}
+
+	addAuditAttrs(r, "group", req.Group)
+	return s.cfg.Catalog.HandOver(r.Context(), r.PathValue("route"), req.Group, time.Duration(req.WaitSeconds*float64(time.Second)))
+}
+
+func redactGroup(g connectors.Group) connectors.Group {
+	g.Reason = redact.ReplaceError(g.Reason, "the group can't be handed over now")
+	g.Partitions = redact.Each(g.Partitions, func(p connectors.GroupPartition) connectors.GroupPartition {
+		p.Reason = redact.ReplaceError(p.Reason, "the offset can't be translated now")
+		return p
+	})
+	return g
 }

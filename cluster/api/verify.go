@@ -8,9 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/internal/kafka/copycheck"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
@@ -34,40 +34,8 @@ type (
 	CopyFindingKind = copycheck.Kind
 )
 
-// VerifyRequest has the parameters of GET /v1/routes/{route}/verify.
-type VerifyRequest struct {
-	// Quick reads only settings and the ends of the partitions. With SkipLag, it accepts a target that lacks the newest records.
-	Quick, SkipLag bool
-	// Moved lets the target have records of other producers.
-	Moved bool
-	// BackupOnly checks a backup without Kafka.
-	BackupOnly bool
-	// Patience is how long the target may stay behind without progress.
-	Patience time.Duration
-}
-
-// VerifyAnswer has one of its fields. The status is sent before the check begins, so it can't tell of a failure.
-type VerifyAnswer struct {
-	Report *CopyReport `json:"report,omitempty"`
-	Error  *Error      `json:"error,omitempty"`
-}
-
-func (req *VerifyRequest) switches() map[string]*bool {
-	return map[string]*bool{"quick": &req.Quick, "skip_lag": &req.SkipLag, "moved": &req.Moved, "backup_only": &req.BackupOnly}
-}
-
-// Query returns the request as the query of a URL.
-func (req *VerifyRequest) Query() string {
-	query := url.Values{"patience": {req.Patience.String()}}
-	for name, value := range req.switches() {
-		query.Set(name, strconv.FormatBool(*value))
-	}
-
-	return query.Encode()
-}
-
 func parseVerifyRequest(query url.Values) (req VerifyRequest, err error) {
-	for name, value := range req.switches() {
+	for name, value := range wire.VerifySwitches(&req) {
 		if *value, err = parseBool(query, name); err != nil {
 			return req, err
 		}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/cluster/dlq"
 )
 
@@ -29,19 +30,6 @@ const (
 	// keepSilentPeer is how long the letters on the disk of a node that doesn't answer are still shown.
 	keepSilentPeer = 24 * time.Hour
 )
-
-// WaitingLetters is the answer of GET /v1/dead-letters. It has the routes with a dlq that are counted already,
-// by name. Its counts may be half a minute old, or older if the dlqs are slow to read.
-type WaitingLetters struct {
-	Routes map[string]RouteLetters `json:"routes"`
-}
-
-// RouteLetters has the dlqs of a route in which letters wait. The role read gets no reasons, since they may quote records.
-type RouteLetters struct {
-	DLQs []dlq.Count `json:"dlqs,omitempty"`
-	// Error says why the letters can't be counted.
-	Error string `json:"error,omitempty"`
-}
 
 // letterCounter keeps counts of letters.
 type letterCounter struct {
@@ -135,7 +123,7 @@ func (s *Server) startCounting(ctx context.Context, c *letterCounter) <-chan str
 		defer close(done)
 
 		if hasDLQs := s.countRoutes(ctx, c, changes); hasDLQs && !c.onlyOnNode {
-			answers, _ := askPeers[WaitingLetters](ctx, s, peerTimeout, "/v1/dead-letters?local=true")
+			answers, _ := askPeers[WaitingLetters](ctx, s, wire.PeerTimeout, "/v1/dead-letters?local=true")
 			c.storePeers(answers)
 		}
 
@@ -154,7 +142,7 @@ func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint
 	ctx, cancel := context.WithTimeout(ctx, countRound+countTimeout)
 	defer cancel()
 
-	snap, about, err := s.readSnapshot(ctx)
+	snap, about, err := s.views.ReadSnapshot(ctx)
 	if err != nil {
 		return false // the caller sees the outage in its other calls
 	}
