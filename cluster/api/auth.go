@@ -77,9 +77,16 @@ func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
+// guard finds out who sends a request, and whether they may. Its fields are as in Config.
+type guard struct {
+	tokens              func() []*Token
+	acceptsCertificates bool
+	audit               *Audit
+}
+
 // authorize passes a request on if its client has the necessary role, and writes the audit
 // log.
-func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
+func (g *guard) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := mux.Handler(r)
 		need, listed := roleOf[pattern]
@@ -93,17 +100,17 @@ func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 		}
 
 		action := r.Method + " " + r.URL.RequestURI()
-		client, err := s.authenticate(r)
+		client, err := g.authenticate(r)
 		if err != nil {
-			s.cfg.Audit.Refused(r.RemoteAddr, action, err)
+			g.audit.Refused(r.RemoteAddr, action, err)
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			writeError(w, &Error{Message: "unauthorized: " + err.Error(), Code: CodeUnknownClient, Hint: s.accessHint()})
+			writeError(w, &Error{Message: "unauthorized: " + err.Error(), Code: CodeUnknownClient, Hint: g.accessHint()})
 			return
 		}
 
 		if client.Role < need {
 			err := errors.New(client.Name + " has the role " + client.Role.String() + ", but this needs " + need.String())
-			s.cfg.Audit.Refused(r.RemoteAddr, action, err)
+			g.audit.Refused(r.RemoteAddr, action, err)
 			writeError(w, &Error{Message: "forbidden: " + err.Error(), Code: CodeForbidden, Hint: "use a token with that role"})
 			return
 		}
@@ -117,14 +124,14 @@ func (s *Server) authorize(mux *http.ServeMux, next http.Handler) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		audited := &auditedWriter{ResponseWriter: w, status: http.StatusOK}
 		next.ServeHTTP(audited, r.WithContext(context.WithValue(catalog.WithAuthor(r.Context(), client.Name), auditKey{}, audited)))
-		s.cfg.Audit.Done(client, r.RemoteAddr, action, audited.status, audited.attrs...)
+		g.audit.Done(client, r.RemoteAddr, action, audited.status, audited.attrs...)
 	})
 }
 
 // identify adds the client to the context of a request, if the request has valid credentials.
-func (s *Server) identify(next http.Handler) http.Handler {
+func (g *guard) identify(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if client, err := s.authenticate(r); err == nil {
+		if client, err := g.authenticate(r); err == nil {
 			r = r.WithContext(auth.WithClient(r.Context(), client))
 		}
 
@@ -133,32 +140,32 @@ func (s *Server) identify(next http.Handler) http.Handler {
 }
 
 // authenticate returns the client that sent a request. The console's calls have theirs in the context.
-func (s *Server) authenticate(r *http.Request) (auth.Client, error) {
+func (g *guard) authenticate(r *http.Request) (auth.Client, error) {
 	if client, ok := auth.ClientFrom(r.Context()); ok {
 		return client, nil
 	}
 
-	if s.cfg.Tokens == nil && !s.cfg.ClientCertificates {
+	if g.tokens == nil && !g.acceptsCertificates {
 		return auth.Client{Name: "anybody", Role: auth.Admin}, nil
 	}
 
 	conn, _ := r.Context().Value(connKey{}).(net.Conn)
 	state, isTLS := auth.TLSState(conn)
-	if isTLS && s.cfg.ClientCertificates && len(state.VerifiedChains) > 0 {
+	if isTLS && g.acceptsCertificates && len(state.VerifiedChains) > 0 {
 		auth.Trust(conn)
 		return auth.Client{Name: "certificate " + state.PeerCertificates[0].Subject.CommonName, Role: auth.Admin}, nil
 	}
 
-	if s.cfg.Tokens == nil {
+	if g.tokens == nil {
 		return auth.Client{}, errors.New("no client certificate")
 	}
 
 	var token *auth.Token
 	scheme, secret, sent := strings.Cut(r.Header.Get("Authorization"), " ")
 	if sent && strings.EqualFold(scheme, "Bearer") {
-		token = auth.FindSecret(s.cfg.Tokens(), secret)
+		token = auth.FindSecret(g.tokens(), secret)
 	} else if isTLS {
-		token = auth.FindProven(s.cfg.Tokens(), state)
+		token = auth.FindProven(g.tokens(), state)
 	}
 
 	switch {
@@ -175,18 +182,18 @@ func (s *Server) authenticate(r *http.Request) (auth.Client, error) {
 	return auth.Client{}, errors.New("no token")
 }
 
-func (s *Server) maySeeRecords(r *http.Request) bool {
-	client, err := s.authenticate(r)
+func (g *guard) maySeeRecords(r *http.Request) bool {
+	client, err := g.authenticate(r)
 	return err == nil && client.Role >= auth.Operate
 }
 
-func (s *Server) accessHint() string {
+func (g *guard) accessHint() string {
 	const token = "use the token of the node: --token-file or MQBCTL_TOKEN_FILE"
 	const certificate = "use a client certificate: --cert and --key, or MQBCTL_CERT and MQBCTL_KEY"
 	switch {
-	case !s.cfg.ClientCertificates:
+	case !g.acceptsCertificates:
 		return token
-	case s.cfg.Tokens == nil:
+	case g.tokens == nil:
 		return certificate
 	}
 

@@ -7,16 +7,33 @@ import (
 	"time"
 )
 
-func (s *Server) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
-	return Positions{s.cfg.Catalog}.SetCheckpoint(r.Context(), r.PathValue("route"), req)
+// checkpointCalls answers the calls that show and move positions.
+type checkpointCalls struct{ positions Positions }
+
+func (c checkpointCalls) listCheckpoints(r *http.Request) (any, error) {
+	return c.positions.Checkpoints(r.Context(), r.PathValue("route"))
 }
 
-func (s *Server) adoptCheckpoints(r *http.Request, req AdoptRequest) (any, error) {
-	return Positions{s.cfg.Catalog}.AdoptCheckpoints(r.Context(), r.PathValue("route"), req)
+func (c checkpointCalls) resetCheckpoints(r *http.Request, req ResetRequest) (any, error) {
+	return c.positions.ResetCheckpoints(r.Context(), r.PathValue("route"), req.Partition)
 }
 
-func (s *Server) estimateMove(r *http.Request, req CostRequest) (any, error) {
-	return Positions{s.cfg.Catalog}.MoveCost(r.Context(), r.PathValue("route"), req)
+func (c checkpointCalls) pruneCheckpoints(r *http.Request) (any, error) {
+	prefixes, err := c.positions.Catalog.PruneCheckpoints(r.Context())
+	addAuditAttrs(r, "routes", len(prefixes))
+	return Pruned{Prefixes: append([]string{}, prefixes...)}, err
+}
+
+func (c checkpointCalls) setCheckpoint(r *http.Request, req SetRequest) (any, error) {
+	return c.positions.SetCheckpoint(r.Context(), r.PathValue("route"), req)
+}
+
+func (c checkpointCalls) adoptCheckpoints(r *http.Request, req AdoptRequest) (any, error) {
+	return c.positions.AdoptCheckpoints(r.Context(), r.PathValue("route"), req)
+}
+
+func (c checkpointCalls) estimateMove(r *http.Request, req CostRequest) (any, error) {
+	return c.positions.MoveCost(r.Context(), r.PathValue("route"), req)
 }
 
 // writeBackup sends the coordinator's state. It reads all of it first, so that a failure is an

@@ -43,7 +43,7 @@ func (s *Server) listEvents(r *http.Request) (any, error) {
 	}
 
 	query := url.Values{"local": {"true"}, "cursor": {q.Get("cursor")}}
-	answers, unreachable := askPeers[Events](r.Context(), s, wire.PeerTimeout, "/v1/events?"+query.Encode())
+	answers, unreachable := askPeers[Events](r.Context(), s.peers, wire.PeerTimeout, "/v1/events?"+query.Encode())
 	out.Unreachable = unreachable
 	for _, a := range answers {
 		out.Events = append(out.Events, a.Events...)
@@ -139,12 +139,12 @@ func (s *Server) newDoctor() *doctor.Doctor {
 	return &doctor.Doctor{
 		Node: s.cfg.Node, Catalog: s.cfg.Catalog, Coordinator: s.cfg.Coordinator, Keys: s.cfg.Keys, Views: s.views,
 		Vitals: s.cfg.Vitals, Members: s.cfg.Members, Digests: s.cfg.Digests, Etcd: s.cfg.Etcd,
-		ListNodes: s.listLiveNodes, AskOutage: s.viewOutage, AskSync: s.askSync,
+		ListNodes: s.peers.listLiveNodes, AskOutage: s.viewOutage, AskSync: s.askSync,
 		AskVitals: func(ctx context.Context, nodes map[string]lease.Node, timeout time.Duration) (map[string]Vitals, map[string]error) {
-			return askNodes[Vitals](ctx, s, nodes, timeout, "/v1/doctor?local=true")
+			return askNodes[Vitals](ctx, s.peers, nodes, timeout, "/v1/doctor?local=true")
 		},
 		Verify: func(ctx context.Context, route string, req VerifyRequest) (CopyReport, error) {
-			return s.verifyRoute(ctx, route, req, false)
+			return s.verifier.verifyRoute(ctx, route, req, false)
 		},
 	}
 }

@@ -1,68 +1,76 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 
 	"github.com/mqbridge/mqb/cluster/catalog"
 )
 
-func (s *Server) drainNode(r *http.Request) (any, error) {
-	return empty{}, s.cfg.Catalog.Drain(r.Context(), r.PathValue("node"))
+// orderCalls answers the orders of operators to nodes, partitions and routes. Its fields are as in Config.
+type orderCalls struct {
+	catalog      *catalog.Catalog
+	voters       func(ctx context.Context) map[string]bool
+	removeMember func(ctx context.Context, node string) error
 }
 
-func (s *Server) undrainNode(r *http.Request) (any, error) {
-	return empty{}, s.cfg.Catalog.Undrain(r.Context(), r.PathValue("node"))
+func (c orderCalls) drainNode(r *http.Request) (any, error) {
+	return empty{}, c.catalog.Drain(r.Context(), r.PathValue("node"))
 }
 
-func (s *Server) excludeNode(r *http.Request, req ExcludeRequest) (any, error) {
-	return empty{}, s.cfg.Catalog.Exclude(r.Context(), r.PathValue("node"), req.Route)
+func (c orderCalls) undrainNode(r *http.Request) (any, error) {
+	return empty{}, c.catalog.Undrain(r.Context(), r.PathValue("node"))
 }
 
-func (s *Server) includeNode(r *http.Request, req ExcludeRequest) (any, error) {
-	return empty{}, s.cfg.Catalog.Include(r.Context(), r.PathValue("node"), req.Route)
+func (c orderCalls) excludeNode(r *http.Request, req ExcludeRequest) (any, error) {
+	return empty{}, c.catalog.Exclude(r.Context(), r.PathValue("node"), req.Route)
 }
 
-func (s *Server) movePartition(r *http.Request, req MoveRequest) (any, error) {
+func (c orderCalls) includeNode(r *http.Request, req ExcludeRequest) (any, error) {
+	return empty{}, c.catalog.Include(r.Context(), r.PathValue("node"), req.Route)
+}
+
+func (c orderCalls) movePartition(r *http.Request, req MoveRequest) (any, error) {
 	if req.Partition == "" || req.To == "" {
 		return nil, &Error{Message: "partition and to are required", Code: CodeUsage}
 	}
 
-	return empty{}, s.cfg.Catalog.Move(r.Context(), r.PathValue("route"), req.Partition, req.To)
+	return empty{}, c.catalog.Move(r.Context(), r.PathValue("route"), req.Partition, req.To)
 }
 
-func (s *Server) releasePartition(r *http.Request, req MoveRequest) (any, error) {
-	return empty{}, s.cfg.Catalog.Release(r.Context(), r.PathValue("route"), req.Partition)
+func (c orderCalls) releasePartition(r *http.Request, req MoveRequest) (any, error) {
+	return empty{}, c.catalog.Release(r.Context(), r.PathValue("route"), req.Partition)
 }
 
-func (s *Server) pauseRoute(r *http.Request) (any, error) {
-	return empty{}, s.cfg.Catalog.Pause(r.Context(), r.PathValue("route"))
+func (c orderCalls) pauseRoute(r *http.Request) (any, error) {
+	return empty{}, c.catalog.Pause(r.Context(), r.PathValue("route"))
 }
 
-func (s *Server) resumeRoute(r *http.Request) (any, error) {
-	return empty{}, s.cfg.Catalog.Resume(r.Context(), r.PathValue("route"))
+func (c orderCalls) resumeRoute(r *http.Request) (any, error) {
+	return empty{}, c.catalog.Resume(r.Context(), r.PathValue("route"))
 }
 
 // removeNode removes a dead node from the embedded raft first, since that restores the quorum.
 // If the second step fails, the call can be repeated.
-func (s *Server) removeNode(r *http.Request) (any, error) {
+func (c orderCalls) removeNode(r *http.Request) (any, error) {
 	ctx, node := r.Context(), r.PathValue("node")
-	if err := s.cfg.Catalog.CheckStopped(ctx, node); err != nil {
+	if err := c.catalog.CheckStopped(ctx, node); err != nil {
 		return nil, err
 	}
 
 	member := false
-	if s.cfg.Voters != nil && s.cfg.RemoveMember != nil {
-		_, member = s.cfg.Voters(ctx)[node]
+	if c.voters != nil && c.removeMember != nil {
+		_, member = c.voters(ctx)[node]
 	}
 
 	if member {
-		if err := s.cfg.RemoveMember(ctx, node); err != nil {
+		if err := c.removeMember(ctx, node); err != nil {
 			return nil, err
 		}
 	}
 
-	f, err := s.cfg.Catalog.RemoveNode(ctx, node)
+	f, err := c.catalog.RemoveNode(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -83,14 +91,14 @@ func (s *Server) leaveCluster(r *http.Request) (any, error) {
 	return empty{}, s.cfg.Leave(r.Context())
 }
 
-func (s *Server) triggerRoute(r *http.Request) (any, error) {
+func (c orderCalls) triggerRoute(r *http.Request) (any, error) {
 	setsBack, err := parseBool(r.URL.Query(), "set_back")
 	if err != nil {
 		return nil, err
 	}
 
 	name := r.PathValue("route")
-	number, err := s.cfg.Catalog.Trigger(r.Context(), name, catalog.TriggerOptions{SetsBack: setsBack})
+	number, err := c.catalog.Trigger(r.Context(), name, catalog.TriggerOptions{SetsBack: setsBack})
 
 	return Triggered{Route: name, Run: number}, err
 }

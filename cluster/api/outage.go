@@ -18,7 +18,7 @@ const probeInterval = 250 * time.Millisecond
 // callWatched calls a handler, and cancels it if the coordinator stops answering. Its calls to the coordinator
 // would otherwise wait for as long as the slowest request may take.
 func (s *Server) callWatched(r *http.Request, handle func(*http.Request) (any, error)) (_ any, err error) {
-	defer s.catchPanic(&err)
+	defer catchPanic(&err, s.cfg.Log, s.cfg.Node)
 
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)

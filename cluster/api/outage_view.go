@@ -74,7 +74,7 @@ func (s *Server) viewOutage(ctx context.Context) Outage {
 	}
 
 	// callWatched cancels ctx once it notices the outage.
-	reports, failures := askNodes[outageReport](context.WithoutCancel(ctx), s, snap.Nodes, wire.PeerTimeout, "/v1/outage?local=true")
+	reports, failures := askNodes[outageReport](context.WithoutCancel(ctx), s.peers, snap.Nodes, wire.PeerTimeout, "/v1/outage?local=true")
 	reports[s.cfg.Node] = s.reportOutage()
 	for name, report := range reports {
 		snap.AddStatus(name, report.Status)

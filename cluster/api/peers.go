@@ -37,21 +37,30 @@ func (s *Server) signAnswer(w http.ResponseWriter) {
 	w.Header().Set(instanceHeader, s.cfg.Instance)
 }
 
-func (s *Server) listLiveNodes(ctx context.Context) (map[string]lease.Node, error) {
+// peerClient finds and calls the other nodes of a cluster.
+type peerClient struct {
+	// node is the name of this node.
+	node, cluster string
+	coordinator   lease.Coordinator
+	keys          lease.Keys
+	get           func(ctx context.Context, address, path string) (*http.Response, error)
+}
+
+func (p *peerClient) listLiveNodes(ctx context.Context) (map[string]lease.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, wire.PeerTimeout)
 	defer cancel()
-	return view.ListByName[lease.Node](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Nodes())
+	return view.ListByName[lease.Node](ctx, p.coordinator, p.keys, p.keys.Nodes())
 }
 
 // askPeers sends the same request to every other live node, in parallel. If the coordinator
 // cannot list the nodes, it is reported as unreachable.
-func askPeers[T any](ctx context.Context, s *Server, timeout time.Duration, path string) (answers map[string]T, unreachable []Unreachable) {
-	nodes, err := s.listLiveNodes(ctx)
+func askPeers[T any](ctx context.Context, p *peerClient, timeout time.Duration, path string) (answers map[string]T, unreachable []Unreachable) {
+	nodes, err := p.listLiveNodes(ctx)
 	if err != nil {
 		return nil, []Unreachable{{Node: "coordinator", Error: err.Error()}}
 	}
 
-	answers, failures := askNodes[T](ctx, s, nodes, timeout, path)
+	answers, failures := askNodes[T](ctx, p, nodes, timeout, path)
 	for _, name := range slices.Sorted(maps.Keys(failures)) {
 		unreachable = append(unreachable, Unreachable{Node: name, Error: failures[name].Error()})
 	}
@@ -60,7 +69,7 @@ func askPeers[T any](ctx context.Context, s *Server, timeout time.Duration, path
 }
 
 // askNodes is askPeers for the given nodes, except this one.
-func askNodes[T any](ctx context.Context, s *Server, nodes map[string]lease.Node, timeout time.Duration, path string) (answers map[string]T, failures map[string]error) {
+func askNodes[T any](ctx context.Context, p *peerClient, nodes map[string]lease.Node, timeout time.Duration, path string) (answers map[string]T, failures map[string]error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -68,13 +77,13 @@ func askNodes[T any](ctx context.Context, s *Server, nodes map[string]lease.Node
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for name, node := range nodes {
-		if name == s.cfg.Node {
+		if name == p.node {
 			continue
 		}
 
 		wg.Go(func() {
 			var answer T
-			err := s.askPeer(ctx, node, path, &answer)
+			err := p.askPeer(ctx, node, path, &answer)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -94,8 +103,8 @@ func askNodes[T any](ctx context.Context, s *Server, nodes map[string]lease.Node
 const anyInstance = "*"
 
 // askPeer reads a path of a node's API into v. It returns a *wrongPeerError if another process has answered.
-func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v any) error {
-	header, err := s.getJSON(ctx, node.Address, path, v)
+func (p *peerClient) askPeer(ctx context.Context, node lease.Node, path string, v any) error {
+	header, err := p.getJSON(ctx, node.Address, path, v)
 	if err != nil {
 		return err
 	}
@@ -111,19 +120,19 @@ func (s *Server) askPeer(ctx context.Context, node lease.Node, path string, v an
 
 	// Earlier releases tell only their name.
 	var version Version
-	if _, err := s.getJSON(ctx, node.Address, "/v1/version", &version); err != nil {
+	if _, err := p.getJSON(ctx, node.Address, "/v1/version", &version); err != nil {
 		return err
 	}
 
-	if version.Node != node.Name || version.Cluster != s.cfg.Cluster {
+	if version.Node != node.Name || version.Cluster != p.cluster {
 		return &wire.WrongPeerError{Asked: node, Answered: version.Node}
 	}
 
 	return nil
 }
 
-func (s *Server) getJSON(ctx context.Context, address, path string, v any) (http.Header, error) {
-	resp, err := s.cfg.Peer(ctx, address, path)
+func (p *peerClient) getJSON(ctx context.Context, address, path string, v any) (http.Header, error) {
+	resp, err := p.get(ctx, address, path)
 	if err != nil {
 		return nil, err
 	}

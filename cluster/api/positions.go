@@ -3,9 +3,11 @@ package api
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/resume/staleread"
 	"github.com/mqbridge/mqb/message"
@@ -84,4 +86,25 @@ func PositionText(p message.Position) string {
 	}
 
 	return p.Sort
+}
+
+// CheckpointsView formats checkpoint records for display, ordered by partition.
+func CheckpointsView(name, store string, list []catalog.Checkpoint) Checkpoints {
+	out := Checkpoints{Checkpoints: make([]Checkpoint, 0, len(list))}
+	for _, c := range list {
+		v := Checkpoint{
+			Route: name, Key: c.Key, Partition: c.Partition, Leg: c.Leg, Store: cmp.Or(c.Store, store),
+			Series: c.Record.Series, Generation: c.Record.Generation, Epoch: c.Record.Epoch,
+			Run: c.Record.Run, Version: c.Record.Version, Position: PositionText(c.Record.Position),
+			Intents: len(c.Record.Intents), Source: c.Record.Source,
+		}
+		if c.Err != nil {
+			v.Error = c.Err.Error()
+		}
+
+		out.Checkpoints = append(out.Checkpoints, v)
+	}
+
+	slices.SortFunc(out.Checkpoints, func(a, b Checkpoint) int { return view.ComparePartitions(a.Partition, b.Partition) })
+	return out
 }

@@ -31,8 +31,15 @@ const (
 	previewWait, previewTimeout = 5 * time.Second, 12 * time.Second
 )
 
+// previewer answers the calls for previews, and limits how many run on this node.
+type previewer struct {
+	catalog *catalog.Catalog
+	peers   *peerClient
+	slots   chan struct{}
+}
+
 // previewRoute runs a preview on a node that has the input.
-func (s *Server) previewRoute(r *http.Request, req PreviewRequest) (any, error) {
+func (p *previewer) previewRoute(r *http.Request, req PreviewRequest) (any, error) {
 	ctx, name := r.Context(), r.PathValue("route")
 	options, err := previewOptions(req)
 	if err != nil {
@@ -40,14 +47,14 @@ func (s *Server) previewRoute(r *http.Request, req PreviewRequest) (any, error) 
 	}
 
 	path := routePath(name) + "/preview/local?" + url.Values{"limit": {strconv.Itoa(options.Limit)}, "since": {req.Since}}.Encode()
-	answer, err := callAtRoute(ctx, s, name, path, previewTimeout+wire.PeerTimeout, func() (Preview, error) { return s.runPreview(ctx, name, options) })
+	answer, err := callAtRoute(ctx, p.peers, name, path, previewTimeout+wire.PeerTimeout, func() (Preview, error) { return p.runPreview(ctx, name, options) })
 	addAuditAttrs(r, "records", len(answer.Records))
 
 	return answer, err
 }
 
 // previewForPeer runs a preview for another node. Like all that only nodes do, it is a GET and needs Admin.
-func (s *Server) previewForPeer(r *http.Request) (any, error) {
+func (p *previewer) previewForPeer(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	limit, err := strconv.Atoi(q.Get("limit"))
 	if err != nil {
@@ -59,7 +66,7 @@ func (s *Server) previewForPeer(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	return s.runPreview(r.Context(), r.PathValue("route"), options)
+	return p.runPreview(r.Context(), r.PathValue("route"), options)
 }
 
 func previewOptions(req PreviewRequest) (options preview.Options, err error) {
@@ -84,18 +91,18 @@ func previewOptions(req PreviewRequest) (options preview.Options, err error) {
 	return options, nil
 }
 
-func (s *Server) runPreview(ctx context.Context, name string, options preview.Options) (Preview, error) {
+func (p *previewer) runPreview(ctx context.Context, name string, options preview.Options) (Preview, error) {
 	select {
-	case s.previewSlots <- struct{}{}:
-		defer func() { <-s.previewSlots }()
+	case p.slots <- struct{}{}:
+		defer func() { <-p.slots }()
 	default:
-		return Preview{}, &Error{Message: fmt.Sprintf("node %s already runs %d previews", s.cfg.Node, maxPreviews), Code: CodeUnreachable, Hint: "try again"}
+		return Preview{}, &Error{Message: fmt.Sprintf("node %s already runs %d previews", p.peers.node, maxPreviews), Code: CodeUnreachable, Hint: "try again"}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
 
-	_, spec, err := s.cfg.Catalog.Spec(ctx, name)
+	_, spec, err := p.catalog.Spec(ctx, name)
 	if err == nil {
 		spec, err = connectors.WithSecrets(spec)
 	}
@@ -105,11 +112,11 @@ func (s *Server) runPreview(ctx context.Context, name string, options preview.Op
 	}
 
 	// A route with a slow output may hold the whole budget of the node.
-	options.Registry, options.Env = s.cfg.Catalog.Connectors()
+	options.Registry, options.Env = p.catalog.Connectors()
 	options.Env.Budget = message.NewBudget(previewBudget)
 	report, err := previewWithWarnings(ctx, spec, options)
 
-	out := Preview{Route: name, Node: s.cfg.Node, Records: make([]PreviewRecord, 0, len(report.Records)), Notes: report.Notes}
+	out := Preview{Route: name, Node: p.peers.node, Records: make([]PreviewRecord, 0, len(report.Records)), Notes: report.Notes}
 	for _, record := range report.Records {
 		out.Records = append(out.Records, previewRecord(record))
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // listOwners returns the names of the nodes that own partitions of a route.
-func (s *Server) listOwners(ctx context.Context, route string) (map[string]bool, error) {
-	owners, err := view.ListByPartition[lease.Owner](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Owners(route))
+func (p *peerClient) listOwners(ctx context.Context, route string) (map[string]bool, error) {
+	owners, err := view.ListByPartition[lease.Owner](ctx, p.coordinator, p.keys, p.keys.Owners(route))
 	if err != nil {
 		return nil, fmt.Errorf("read owners: %w", err)
 	}
@@ -28,8 +28,8 @@ func (s *Server) listOwners(ctx context.Context, route string) (map[string]bool,
 }
 
 // listHosts returns the names of the nodes that have data of a route on their disks.
-func (s *Server) listHosts(ctx context.Context, route string) (map[string]bool, error) {
-	partitions, err := view.ListByPartition[lease.Partition](ctx, s.cfg.Coordinator, s.cfg.Keys, s.cfg.Keys.Partitions(route))
+func (p *peerClient) listHosts(ctx context.Context, route string) (map[string]bool, error) {
+	partitions, err := view.ListByPartition[lease.Partition](ctx, p.coordinator, p.keys, p.keys.Partitions(route))
 	if err != nil {
 		return nil, fmt.Errorf("read partitions: %w", err)
 	}
@@ -47,22 +47,22 @@ func (s *Server) listHosts(ctx context.Context, route string) (map[string]bool, 
 // callAtRoute answers a call that opens endpoints of a route. It prefers a node that runs the route, since
 // others may lack its files, its secrets or its network. It calls local if that is this node, and otherwise
 // asks for path.
-func callAtRoute[T any](ctx context.Context, s *Server, route, path string, timeout time.Duration, local func() (T, error)) (answer T, err error) {
-	names, err := s.listHosts(ctx, route)
+func callAtRoute[T any](ctx context.Context, p *peerClient, route, path string, timeout time.Duration, local func() (T, error)) (answer T, err error) {
+	names, err := p.listHosts(ctx, route)
 	isPinned := len(names) > 0
 	if err == nil && !isPinned {
-		names, err = s.listOwners(ctx, route)
+		names, err = p.listOwners(ctx, route)
 	}
 
 	if err != nil {
 		return answer, err
 	}
 
-	if len(names) == 0 || names[s.cfg.Node] {
+	if len(names) == 0 || names[p.node] {
 		return local()
 	}
 
-	live, err := s.listLiveNodes(ctx)
+	live, err := p.listLiveNodes(ctx)
 	if err != nil {
 		return answer, fmt.Errorf("read nodes: %w", err)
 	}
@@ -74,7 +74,7 @@ func callAtRoute[T any](ctx context.Context, s *Server, route, path string, time
 		defer cancel()
 
 		name = sorted[at]
-		err = s.askPeer(asking, live[name], path, &answer)
+		err = p.askPeer(asking, live[name], path, &answer)
 		// A node of an older release doesn't know the call.
 		if refused, ok := errors.AsType[*Error](err); err == nil || ok && refused.Code != CodeNotFound {
 			return answer, err

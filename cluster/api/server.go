@@ -112,14 +112,16 @@ type Config struct {
 
 // Server is the HTTP API of a node.
 type Server struct {
-	cfg                     Config
-	views                   *view.Reader
-	doctor                  *doctor.Doctor
-	letters, lettersOnNode  letterCounter
-	requestSlots            chan struct{}
-	syncSlots, previewSlots chan struct{}
-	quickSlots              chan struct{}
-	isVerifying             atomic.Bool
+	cfg       Config
+	guard     *guard
+	peers     *peerClient
+	views     *view.Reader
+	doctor    *doctor.Doctor
+	previewer *previewer
+	verifier  *verifier
+
+	letters, lettersOnNode  *letterCounter
+	requestSlots, syncSlots chan struct{}
 }
 
 // New returns a server. It need not be closed.
@@ -136,9 +138,18 @@ func New(cfg Config) *Server {
 		cfg.Contact = cfg.Peer
 	}
 
-	s := &Server{cfg: cfg, lettersOnNode: letterCounter{onlyOnNode: true}, requestSlots: make(chan struct{}, maxRequests),
-		syncSlots: make(chan struct{}, wire.MaxSyncReads), previewSlots: make(chan struct{}, maxPreviews), quickSlots: make(chan struct{}, wire.MaxQuickChecks)}
-	s.views = &view.Reader{Catalog: cfg.Catalog, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Pulses: cfg.Pulses, Rates: cfg.Rates}
+	peers := &peerClient{node: cfg.Node, cluster: cfg.Cluster, coordinator: cfg.Coordinator, keys: cfg.Keys, get: cfg.Peer}
+	views := &view.Reader{Catalog: cfg.Catalog, Coordinator: cfg.Coordinator, Keys: cfg.Keys, Pulses: cfg.Pulses, Rates: cfg.Rates}
+	s := &Server{
+		cfg: cfg, peers: peers, views: views,
+		guard:         &guard{tokens: cfg.Tokens, acceptsCertificates: cfg.ClientCertificates, audit: cfg.Audit},
+		previewer:     &previewer{catalog: cfg.Catalog, peers: peers, slots: make(chan struct{}, maxPreviews)},
+		verifier:      &verifier{catalog: cfg.Catalog, peers: peers, log: cfg.Log, quickSlots: make(chan struct{}, wire.MaxQuickChecks)},
+		letters:       &letterCounter{catalog: cfg.Catalog, views: views, client: peers, log: cfg.Log},
+		lettersOnNode: &letterCounter{catalog: cfg.Catalog, views: views, client: peers, log: cfg.Log, onlyOnNode: true},
+		requestSlots:  make(chan struct{}, maxRequests),
+		syncSlots:     make(chan struct{}, wire.MaxSyncReads),
+	}
 	s.doctor = s.newDoctor()
 
 	return s
@@ -190,6 +201,9 @@ func (s *Server) handleMonitoring(mux *http.ServeMux) {
 
 // Handler serves the API, /healthz, /readyz and /metrics.
 func (s *Server) Handler() http.Handler {
+	routes, checkpoints := routeCalls{s.cfg.Catalog}, checkpointCalls{Positions{s.cfg.Catalog}}
+	orders := orderCalls{s.cfg.Catalog, s.cfg.Voters, s.cfg.RemoveMember}
+
 	mux := http.NewServeMux()
 	s.handleMonitoring(mux)
 	for pattern, f := range map[string]func(*http.Request) (any, error){
@@ -201,42 +215,42 @@ func (s *Server) Handler() http.Handler {
 		"POST /v1/leave":                            s.leaveCluster,
 		"GET /v1/routes":                            s.listRoutes,
 		"GET /v1/routes/{route}":                    s.getRoute,
-		"DELETE /v1/routes/{route}":                 s.deleteRoute,
-		"GET /v1/routes/{route}/checkpoints":        s.listCheckpoints,
-		"POST /v1/routes/{route}/checkpoints/reset": withBody(s.resetCheckpoints),
-		"POST /v1/routes/{route}/checkpoints/cost":  withBody(s.estimateMove),
-		"POST /v1/apply":                            s.applyFile,
-		"POST /v1/validate":                         s.validateFile,
-		"POST /v1/explain":                          s.explainFile,
+		"DELETE /v1/routes/{route}":                 routes.deleteRoute,
+		"GET /v1/routes/{route}/checkpoints":        checkpoints.listCheckpoints,
+		"POST /v1/routes/{route}/checkpoints/reset": withBody(checkpoints.resetCheckpoints),
+		"POST /v1/routes/{route}/checkpoints/cost":  withBody(checkpoints.estimateMove),
+		"POST /v1/apply":                            routes.applyFile,
+		"POST /v1/validate":                         routes.validateFile,
+		"POST /v1/explain":                          routes.explainFile,
 
-		"POST /v1/nodes/{node}/drain":     s.drainNode,
-		"POST /v1/nodes/{node}/undrain":   s.undrainNode,
-		"POST /v1/nodes/{node}/exclude":   withBody(s.excludeNode),
-		"POST /v1/nodes/{node}/include":   withBody(s.includeNode),
-		"DELETE /v1/nodes/{node}":         s.removeNode,
-		"POST /v1/routes/{route}/move":    withBody(s.movePartition),
-		"POST /v1/routes/{route}/release": withBody(s.releasePartition),
-		"POST /v1/routes/{route}/pause":   s.pauseRoute,
-		"POST /v1/routes/{route}/trigger": s.triggerRoute,
-		"POST /v1/routes/{route}/resume":  s.resumeRoute,
+		"POST /v1/nodes/{node}/drain":     orders.drainNode,
+		"POST /v1/nodes/{node}/undrain":   orders.undrainNode,
+		"POST /v1/nodes/{node}/exclude":   withBody(orders.excludeNode),
+		"POST /v1/nodes/{node}/include":   withBody(orders.includeNode),
+		"DELETE /v1/nodes/{node}":         orders.removeNode,
+		"POST /v1/routes/{route}/move":    withBody(orders.movePartition),
+		"POST /v1/routes/{route}/release": withBody(orders.releasePartition),
+		"POST /v1/routes/{route}/pause":   orders.pauseRoute,
+		"POST /v1/routes/{route}/trigger": orders.triggerRoute,
+		"POST /v1/routes/{route}/resume":  orders.resumeRoute,
 
 		"GET /v1/routes/{route}/history":            s.listHistory,
 		"GET /v1/history":                           s.listHistories,
 		"GET /v1/events":                            s.listEvents,
 		"GET /v1/doctor":                            s.runDoctor,
-		"POST /v1/routes/{route}/checkpoints/set":   withBody(s.setCheckpoint),
-		"POST /v1/routes/{route}/checkpoints/adopt": withBody(s.adoptCheckpoints),
-		"POST /v1/checkpoints/prune":                s.pruneCheckpoints,
+		"POST /v1/routes/{route}/checkpoints/set":   withBody(checkpoints.setCheckpoint),
+		"POST /v1/routes/{route}/checkpoints/adopt": withBody(checkpoints.adoptCheckpoints),
+		"POST /v1/checkpoints/prune":                checkpoints.pruneCheckpoints,
 
-		"GET /v1/routes/{route}/versions":  s.listVersions,
-		"POST /v1/routes/{route}/rollback": withBody(s.rollBack),
-		"GET /v1/routes/{route}/leftovers": s.listLeftovers,
-		"POST /v1/routes/{route}/purge":    withBody(s.purgeRoute),
+		"GET /v1/routes/{route}/versions":  routes.listVersions,
+		"POST /v1/routes/{route}/rollback": withBody(routes.rollBack),
+		"GET /v1/routes/{route}/leftovers": routes.listLeftovers,
+		"POST /v1/routes/{route}/purge":    withBody(routes.purgeRoute),
 
 		"GET /v1/routes/{route}/steps":         s.listSteps,
 		"GET /v1/routes/{route}/sync":          s.getSync,
-		"POST /v1/routes/{route}/preview":      withBody(s.previewRoute),
-		"GET /v1/routes/{route}/preview/local": s.previewForPeer,
+		"POST /v1/routes/{route}/preview":      withBody(s.previewer.previewRoute),
+		"GET /v1/routes/{route}/preview/local": s.previewer.previewForPeer,
 
 		"GET /v1/routes/{route}/groups":            s.listGroups,
 		"POST /v1/routes/{route}/groups/hand-over": withBody(s.handOverGroup),
@@ -260,9 +274,9 @@ func (s *Server) Handler() http.Handler {
 	})
 	// A web page in an operator's browser must not control the cluster. It could use a name
 	// that resolves to this node, or send requests from another origin.
-	handler := s.authorize(mux, http.NewCrossOriginProtection().Handler(mux))
+	handler := s.guard.authorize(mux, http.NewCrossOriginProtection().Handler(mux))
 	if s.cfg.Console != nil {
-		handler = s.identify(s.cfg.Console(handler))
+		handler = s.guard.identify(s.cfg.Console(handler))
 	}
 
 	return s.limitRequests(s.checkHost(handler))
@@ -331,7 +345,7 @@ func (s *Server) handleJSON(f func(*http.Request) (any, error)) http.HandlerFunc
 
 		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
-		if s.maySeeRecords(r) {
+		if s.guard.maySeeRecords(r) {
 			ctx = redact.WithFullText(ctx)
 		}
 
@@ -401,9 +415,9 @@ func readJSON(r *http.Request, v any) error {
 
 // catchPanic turns a panic into an error, and must be deferred. The console and the count of dead letters run
 // connectors in goroutines that net/http doesn't protect. Only the log gets the value, since it may quote a record.
-func (s *Server) catchPanic(err *error) {
+func catchPanic(err *error, log *slog.Logger, node string) {
 	if value := recover(); value != nil {
-		s.cfg.Log.Error("request ended by a panic", "error", value, "stack", string(debug.Stack()))
-		*err = fmt.Errorf("internal error: see the log of node %s", s.cfg.Node)
+		log.Error("request ended by a panic", "error", value, "stack", string(debug.Stack()))
+		*err = fmt.Errorf("internal error: see the log of node %s", node)
 	}
 }

@@ -29,7 +29,7 @@ func (s *Server) listSteps(r *http.Request) (any, error) {
 	out := Steps{Generation: entry.Route.Generation, Steps: lists.Map(actors.ListSteps(spec), func(step actors.Step) Step {
 		return Step{Kind: string(step.Kind), Type: step.Type, Title: step.Title, Label: step.Label, Branch: step.Branch, Depth: step.Depth, In: -1, Out: -1, Refused: -1}
 	})}
-	owners, err := s.listOwners(ctx, name)
+	owners, err := s.peers.listOwners(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -42,13 +42,13 @@ func (s *Server) listSteps(r *http.Request) (any, error) {
 		return out, nil
 	}
 
-	nodes, err := s.listLiveNodes(ctx)
+	nodes, err := s.peers.listLiveNodes(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read nodes: %w", err)
 	}
 
 	maps.DeleteFunc(nodes, func(node string, _ lease.Node) bool { return !owners[node] })
-	answers, failures := askNodes[Steps](ctx, s, nodes, wire.PeerTimeout, routePath(name)+"/steps?local=true")
+	answers, failures := askNodes[Steps](ctx, s.peers, nodes, wire.PeerTimeout, routePath(name)+"/steps?local=true")
 	for _, answer := range answers {
 		if answer.Generation == out.Generation {
 			addCounts(&out, lists.Map(answer.Steps, func(step Step) actors.StepCount {

@@ -29,7 +29,7 @@ func (s *Server) getSync(r *http.Request) (any, error) {
 
 func (s *Server) askSync(ctx context.Context, name string) (SyncProgress, error) {
 	local := func() (SyncProgress, error) { return s.readSync(ctx, name) }
-	return callAtRoute(ctx, s, name, routePath(name)+"/sync?local=true", wire.SyncTimeout+wire.PeerTimeout, local)
+	return callAtRoute(ctx, s.peers, name, routePath(name)+"/sync?local=true", wire.SyncTimeout+wire.PeerTimeout, local)
 }
 
 func (s *Server) readSync(ctx context.Context, name string) (SyncProgress, error) {
@@ -76,7 +76,7 @@ func (s *Server) listGroups(r *http.Request) (any, error) {
 		return local()
 	}
 
-	return callAtRoute(ctx, s, name, routePath(name)+"/groups?local=true", requestTimeout, local)
+	return callAtRoute(ctx, s.peers, name, routePath(name)+"/groups?local=true", requestTimeout, local)
 }
 
 func (s *Server) handOverGroup(r *http.Request, req HandOverRequest) (any, error) {

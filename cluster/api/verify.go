@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/mqbridge/mqb/cluster/api/internal/wire"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/kafka/copycheck"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
@@ -63,7 +66,7 @@ func (s *Server) serveVerify(w http.ResponseWriter, r *http.Request) {
 
 	answers := make(chan VerifyAnswer, 1)
 	go func() {
-		report, err := s.verifyRoute(r.Context(), r.PathValue("route"), req, isLocal)
+		report, err := s.verifier.verifyRoute(r.Context(), r.PathValue("route"), req, isLocal)
 		if err != nil {
 			answers <- VerifyAnswer{Error: AsError(err)}
 		} else {
@@ -86,16 +89,26 @@ func (s *Server) serveVerify(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// verifyRoute asks a node that runs the route, unless isLocal.
-func (s *Server) verifyRoute(ctx context.Context, name string, req VerifyRequest, isLocal bool) (_ CopyReport, err error) {
-	defer s.catchPanic(&err)
+// verifier runs the checks of copies, and limits how many run on this node.
+type verifier struct {
+	catalog *catalog.Catalog
+	peers   *peerClient
+	log     *slog.Logger
 
-	if isLocal || s.cfg.Coordinator == nil {
-		return s.verifyHere(ctx, name, req)
+	quickSlots  chan struct{}
+	isVerifying atomic.Bool
+}
+
+// verifyRoute asks a node that runs the route, unless isLocal.
+func (v *verifier) verifyRoute(ctx context.Context, name string, req VerifyRequest, isLocal bool) (_ CopyReport, err error) {
+	defer catchPanic(&err, v.log, v.peers.node)
+
+	if isLocal || v.peers.coordinator == nil {
+		return v.verifyHere(ctx, name, req)
 	}
 
-	answer, err := callAtRoute(ctx, s, name, routePath(name)+"/verify?local=true&"+req.Query(), noTimeout, func() (VerifyAnswer, error) {
-		report, err := s.verifyHere(ctx, name, req)
+	answer, err := callAtRoute(ctx, v.peers, name, routePath(name)+"/verify?local=true&"+req.Query(), noTimeout, func() (VerifyAnswer, error) {
+		report, err := v.verifyHere(ctx, name, req)
 		return VerifyAnswer{Report: &report}, err
 	})
 	switch {
@@ -108,13 +121,13 @@ func (s *Server) verifyRoute(ctx context.Context, name string, req VerifyRequest
 	return *answer.Report, err
 }
 
-func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest) (CopyReport, error) {
-	_, spec, err := s.cfg.Catalog.Spec(ctx, name)
+func (v *verifier) verifyHere(ctx context.Context, name string, req VerifyRequest) (CopyReport, error) {
+	_, spec, err := v.catalog.Spec(ctx, name)
 	if err != nil {
 		return CopyReport{}, err
 	}
 
-	release, err := s.takeVerifySlot(ctx, req.Quick)
+	release, err := v.takeVerifySlot(ctx, req.Quick)
 	if err != nil {
 		return CopyReport{}, err
 	}
@@ -123,7 +136,7 @@ func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest)
 	check := copycheck.RouteCheck{IsBackupOnly: req.BackupOnly, Options: copycheck.Options{
 		IsQuick: req.Quick, SkipsLag: req.SkipLag, HasMoved: req.Moved, Patience: req.Patience, Memory: verifyMemory,
 	}}
-	registry, env := s.cfg.Catalog.Connectors()
+	registry, env := v.catalog.Connectors()
 	env.Budget = message.NewBudget(verifyMemory) // a route with a slow output may hold the whole budget of the node
 	check.NewSource = func() (io.Closer, error) { return registry.Source(spec, env) }
 	check.NewSink = func() (io.Closer, error) { return registry.Sink(spec, spec.Outputs()[0], env) }
@@ -137,18 +150,18 @@ func (s *Server) verifyHere(ctx context.Context, name string, req VerifyRequest)
 }
 
 // takeVerifySlot lets quick checks wait for each other. They don't wait for a full one, which may take hours.
-func (s *Server) takeVerifySlot(ctx context.Context, isQuick bool) (release func(), err error) {
+func (v *verifier) takeVerifySlot(ctx context.Context, isQuick bool) (release func(), err error) {
 	if isQuick {
-		if wait.Send(ctx, s.quickSlots, struct{}{}) != nil {
+		if wait.Send(ctx, v.quickSlots, struct{}{}) != nil {
 			return nil, &Error{Message: "other checks wait for the servers of their routes", Code: CodeUnreachable, Hint: "try again"}
 		}
 
-		return func() { <-s.quickSlots }, nil
+		return func() { <-v.quickSlots }, nil
 	}
 
-	if !s.isVerifying.CompareAndSwap(false, true) {
-		return nil, &Error{Message: fmt.Sprintf("node %s already verifies a route", s.cfg.Node), Code: CodeRefused, Hint: "wait for it, or verify the route's file"}
+	if !v.isVerifying.CompareAndSwap(false, true) {
+		return nil, &Error{Message: fmt.Sprintf("node %s already verifies a route", v.peers.node), Code: CodeRefused, Hint: "wait for it, or verify the route's file"}
 	}
 
-	return func() { s.isVerifying.Store(false) }, nil
+	return func() { v.isVerifying.Store(false) }, nil
 }

@@ -3,13 +3,16 @@ package api
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/api/internal/wire"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/cluster/dlq"
 )
 
@@ -33,6 +36,10 @@ const (
 
 // letterCounter keeps counts of letters.
 type letterCounter struct {
+	catalog *catalog.Catalog
+	views   *view.Reader
+	client  *peerClient
+	log     *slog.Logger
 	// onlyOnNode limits it to the dlqs on the disk of this node, for which other nodes ask.
 	onlyOnNode bool
 
@@ -75,12 +82,12 @@ func (s *Server) listWaitingLetters(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	counter := &s.letters
+	counter := s.letters
 	if local {
-		counter = &s.lettersOnNode
+		counter = s.lettersOnNode
 	}
 
-	if done := s.startCounting(context.WithoutCancel(r.Context()), counter); done != nil {
+	if done := counter.startCounting(context.WithoutCancel(r.Context())); done != nil {
 		select {
 		case <-done:
 		case <-time.After(countPatience):
@@ -109,7 +116,7 @@ func (c *letterCounter) view() WaitingLetters {
 }
 
 // startCounting starts a round if one is due. The channel is closed at its end, and nil if none was started.
-func (s *Server) startCounting(ctx context.Context, c *letterCounter) <-chan struct{} {
+func (c *letterCounter) startCounting(ctx context.Context) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -122,8 +129,8 @@ func (s *Server) startCounting(ctx context.Context, c *letterCounter) <-chan str
 	go func() {
 		defer close(done)
 
-		if hasDLQs := s.countRoutes(ctx, c, changes); hasDLQs && !c.onlyOnNode {
-			answers, _ := askPeers[WaitingLetters](ctx, s, wire.PeerTimeout, "/v1/dead-letters?local=true")
+		if hasDLQs := c.countRoutes(ctx, changes); hasDLQs && !c.onlyOnNode {
+			answers, _ := askPeers[WaitingLetters](ctx, c.client, wire.PeerTimeout, "/v1/dead-letters?local=true")
 			c.storePeers(answers)
 		}
 
@@ -138,11 +145,11 @@ func (s *Server) startCounting(ctx context.Context, c *letterCounter) <-chan str
 }
 
 // countRoutes counts the routes whose counts are outdated. It reports whether any route has a dlq.
-func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint64) bool {
+func (c *letterCounter) countRoutes(ctx context.Context, changes uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, countRound+countTimeout)
 	defer cancel()
 
-	snap, about, err := s.views.ReadSnapshot(ctx)
+	snap, about, err := c.views.ReadSnapshot(ctx)
 	if err != nil {
 		return false // the caller sees the outage in its other calls
 	}
@@ -151,7 +158,7 @@ func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint
 	end := time.Now().Add(countRound)
 	for _, r := range c.selectOutdated(routes) {
 		counted := countedLetters{made: r.DeadLettered, at: time.Now()}
-		if counted.DLQs, err = s.countLetters(ctx, r.Name, c.onlyOnNode); err != nil {
+		if counted.DLQs, err = c.countLetters(ctx, r.Name); err != nil {
 			counted.Error = err.Error()
 		}
 
@@ -164,16 +171,16 @@ func (s *Server) countRoutes(ctx context.Context, c *letterCounter, changes uint
 	return len(routes) > 0
 }
 
-func (s *Server) countLetters(ctx context.Context, route string, onlyOnNode bool) (_ []dlq.Count, err error) {
-	defer s.catchPanic(&err)
+func (c *letterCounter) countLetters(ctx context.Context, route string) (_ []dlq.Count, err error) {
+	defer catchPanic(&err, c.log, c.client.node)
 
-	queue, err := s.cfg.Catalog.OpenDLQ(ctx, route, s.cfg.Log)
+	queue, err := c.catalog.OpenDLQ(ctx, route, c.log)
 	if err != nil {
 		return nil, err
 	}
 	defer queue.Close()
 
-	return queue.Count(ctx, onlyOnNode)
+	return queue.Count(ctx, c.onlyOnNode)
 }
 
 // selectOutdated puts routes with new letters first, and then the oldest counts. It drops the counts of routes that aren't given.
