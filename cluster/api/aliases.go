@@ -181,7 +181,7 @@ func Metrics(runs func() []actors.Run, idle func() []lease.PartitionStatus) http
 // About is the part of a route's spec that the views need. For its fields, see [view.About].
 type About = view.About
 
-// partitionKey is a part of the released type of Snapshot, which therefore can't be an alias.
+// partitionKey is in the released fields of Snapshot. An alias of view.Snapshot would change their types.
 type partitionKey struct{ route, partition string }
 
 // Snapshot is the state of a cluster in the coordinator, for display only. Its prefixes are

@@ -114,7 +114,7 @@ func decodeEntry(name string, kv lease.KV) (*Entry, error) {
 	return &Entry{Name: name, Route: stored, Revision: kv.ModRevision}, nil
 }
 
-// List returns all routes, sorted by name. It includes those of a newer format.
+// List returns all routes, sorted by name. It includes routes of a newer format.
 func (c *Catalog) List(ctx context.Context) ([]Entry, error) {
 	kvs, _, err := c.cfg.Coordinator.List(ctx, c.cfg.Keys.Routes())
 	if err != nil {

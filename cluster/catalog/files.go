@@ -15,7 +15,7 @@ import (
 const (
 	// maxFileContents is how many definitions of each route the cluster remembers.
 	maxFileContents = 50
-	// maxGoneRecords is how many deleted routes the cluster remembers, besides those of the file.
+	// maxGoneRecords is how many deleted routes the cluster remembers, besides the routes of the file.
 	maxGoneRecords = 1000
 	// secretRounds makes it slow to guess a password from its digest.
 	secretRounds = 10_000

@@ -1,10 +1,15 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
+	"github.com/mqbridge/mqb/cluster/api/internal/redact"
+	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/api/internal/wire"
 	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/kafka/copycheck"
@@ -66,6 +71,68 @@ func (d *Doctor) checkCopy(ctx context.Context, name string) (checks []wire.Chec
 	if checks == nil {
 		detail := fmt.Sprintf("found no difference at the start of %s; mqbctl verify compares all records", wording.Count(report.Partitions, "partition"))
 		return []wire.Check{passed(checkCopy, name, detail)}
+	}
+
+	return checks
+}
+
+// checkSyncs checks that each sync can follow all changes of its tables.
+func (d *Doctor) checkSyncs(ctx context.Context, about map[string]view.About) []wire.Check {
+	ctx, cancel := context.WithTimeout(ctx, wire.SyncTimeout)
+	defer cancel()
+
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(about)), func(name string) bool { return !about[name].IsSync || !about[name].Enabled })
+	found := make([][]wire.Check, len(names))
+	var reads panics.Group
+	reads.SetLimit(wire.MaxSyncReads)
+	for i, name := range names {
+		reads.Go(func() error {
+			found[i] = d.checkSync(ctx, name)
+			return nil
+		})
+	}
+
+	_ = reads.Wait()
+	return slices.Concat(found...)
+}
+
+// checkSync redacts its checks itself, since their advice comes from a connector.
+func (d *Doctor) checkSync(ctx context.Context, name string) (checks []wire.Check) {
+	progress, err := d.AskSync(ctx, name)
+	if err != nil {
+		if !redact.HasFullText(ctx) {
+			err = redact.Error(err)
+		}
+
+		return []wire.Check{warned(checkTables, name, "not checked: "+wire.AsError(err).Message, "check that the target of the sync answers")}
+	}
+
+	for _, table := range progress.Tables {
+		if table.Audit != nil && table.Audit.Difference != "" {
+			advice := cmp.Or(table.Audit.Fix, "run mqbctl verify SOURCE TARGET, which lists the rows") // a node of an older release sends no fix
+			if !redact.HasFullText(ctx) {
+				advice = "the role operate sees the fix"
+			}
+
+			checks = append(checks, warned(checkTables, name, table.Name+" differs from the source", advice))
+		}
+
+		if table.Unlogged == "" {
+			continue
+		}
+
+		detail, advice := table.Unlogged, "in the source, run: "+table.Fix
+		if !redact.HasFullText(ctx) {
+			detail, advice = "some changes of "+table.Name+" are not synced", "the role operate sees the fix"
+		} else if comment, isComment := strings.CutPrefix(table.Fix, "-- "); isComment {
+			advice = comment
+		}
+
+		checks = append(checks, warned(checkTables, name, detail, advice))
+	}
+
+	if len(checks) == 0 {
+		return []wire.Check{passed(checkTables, name, wording.Count(len(progress.Tables), "table")+", none of them partial")}
 	}
 
 	return checks

@@ -95,7 +95,7 @@ func countPartitions(s *view.Snapshot, route string) (count int) {
 // helped routes, which wait for connections or memory. Each node has its own.
 func answerScale(s *view.Snapshot, in plan.Input, isExplained map[string]bool, helped int) wire.Check {
 	answer := func(verdict wire.Verdict, detail, advice string) wire.Check {
-		return wire.Check{Verdict: verdict, Check: checkScale, Subject: "", Detail: scaleQuestion + detail, Advice: advice}
+		return wire.Check{Verdict: verdict, Check: checkScale, Detail: scaleQuestion + detail, Advice: advice}
 	}
 
 	var silent []string
