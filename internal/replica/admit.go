@@ -16,22 +16,22 @@ const minRecheckPace, maxRecheckPace = time.Second, time.Minute
 
 // admit adds new tables. One with a problem waits, since somebody's new table must not stop all others.
 func (r *run) admit(ctx context.Context, added []db.Placement) error {
-	if len(r.refused) == 0 {
+	if len(r.state.refused) == 0 {
 		r.recheckPace = 0
 	}
 
-	r.refused, r.plannedAt = nil, time.Now()
+	r.state.refused, r.plannedAt = nil, time.Now()
 	r.recheckPace = min(max(2*r.recheckPace, minRecheckPace), maxRecheckPace)
-	r.unsaved[refusedItem] = nil
+	r.state.unsaved[refusedItem] = nil
 	return r.admitChecked(ctx, added)
 }
 
 // admitChecked halves a list with problems until it has found the tables that have them.
 func (r *run) admitChecked(ctx context.Context, tables []db.Placement) (err error) {
 	var problems []db.Problem
-	if slices.ContainsFunc(tables, func(table db.Placement) bool { return r.Position != "" || !r.isInspected[table.Name] }) {
+	if slices.ContainsFunc(tables, func(table db.Placement) bool { return r.state.Position != "" || !r.isInspected[table.Name] }) {
 		if problems, err = r.findRivals(ctx, tables); err == nil && len(problems) == 0 {
-			problems, err = r.findProblems(ctx, r.session, tables)
+			problems, err = r.findProblems(ctx, r.term.session, tables)
 		}
 	}
 
@@ -50,11 +50,11 @@ func (r *run) admitChecked(ctx context.Context, tables []db.Placement) (err erro
 	}
 
 	for _, table := range tables {
-		if r.tables[table.Name] != nil {
+		if r.state.tables[table.Name] != nil {
 			return fault.Permanent(fmt.Errorf("two tables of the source would be written to %s", table.Name), "rename a schema, or leave one table out")
 		}
 
-		r.saveTable(&tableState{Name: table.Name, NeedsCopy: true})
+		r.state.saveTable(&tableState{Name: table.Name, NeedsCopy: true})
 	}
 
 	return nil
@@ -68,12 +68,12 @@ func (r *run) refuseBusy(err error) error {
 	}
 
 	for _, version := range busy.Tables {
-		table := r.tables[r.place(version, r.defaultSchema)]
+		table := r.state.tables[r.place(version)]
 		if table == nil || table.Live != nil || table.copy != nil {
 			return &db.BusyError{Tables: []*db.Table{version}}
 		}
 
-		r.removeTable(table)
+		r.state.removeTable(table)
 		r.refuse(refusal{Name: table.Name, Problem: "a transaction that has written it is still open", IsBusy: true})
 	}
 
@@ -81,19 +81,19 @@ func (r *run) refuseBusy(err error) error {
 }
 
 func (r *run) refuse(table refusal) {
-	r.Log.Warn("a new table is not synced yet", "table", table.Name.String(), "problem", table.Problem)
-	r.refused = append(r.refused, table)
-	r.unsaved[refusedItem] = encode(r.refused)
+	r.sync.Log.Warn("a new table is not synced yet", "table", table.Name.String(), "problem", table.Problem)
+	r.state.refused = append(r.state.refused, table)
+	r.state.unsaved[refusedItem] = encode(r.state.refused)
 }
 
 // drainResult returns the error that ends a drain, or nil if it has to wait for a busy table.
 func (r *run) drainResult() error {
-	if len(r.refused) == 0 {
+	if len(r.state.refused) == 0 {
 		return errDrained
 	}
 
-	if at := slices.IndexFunc(r.refused, func(table refusal) bool { return !table.IsBusy }); at >= 0 {
-		return fault.Permanent(fmt.Errorf("%s is not synced: %s", r.refused[at].Name, r.refused[at].Problem), "")
+	if at := slices.IndexFunc(r.state.refused, func(table refusal) bool { return !table.IsBusy }); at >= 0 {
+		return fault.Permanent(fmt.Errorf("%s is not synced: %s", r.state.refused[at].Name, r.state.refused[at].Problem), "")
 	}
 
 	return nil

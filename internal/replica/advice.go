@@ -42,20 +42,20 @@ func (r *run) advise(ctx context.Context, err error) error {
 	missing, isMissing := errors.AsType[*db.MissingError](err)
 	switch unfit := db.TableToChange(err); {
 	case fault.Classify(err) == fault.ClassGap:
-		return r.explainGap(ctx, r.state, err)
+		return r.sync.explainGap(ctx, r.state, err)
 	case errors.Is(err, db.ErrUnreadable):
-		return extendHint(err, remedy.SyncStuck(r.Advice, r.estimate(ctx, r.state)))
+		return extendHint(err, remedy.SyncStuck(r.sync.Advice, r.sync.estimate(ctx, r.state)))
 	case isRefused && refused.table == nil:
-		return extendHint(err, remedy.SyncConstraintRefuses(r.Advice, remedy.Tables{}))
+		return extendHint(err, remedy.SyncConstraintRefuses(r.sync.Advice, remedy.Tables{}))
 	case isRefused:
-		return extendHint(err, remedy.SyncConstraintRefuses(r.Advice, r.estimate(ctx, r.state, refused.table.Name)))
-	case isMissing && r.tables[missing.Table] != nil && r.tables[missing.Table].Live != nil:
-		return extendHint(err, remedy.SyncTableDamaged(r.Advice, r.estimate(ctx, r.state, r.tables[missing.Table].Live.Name)))
+		return extendHint(err, remedy.SyncConstraintRefuses(r.sync.Advice, r.sync.estimate(ctx, r.state, refused.table.Name)))
+	case isMissing && r.state.tables[missing.Table] != nil && r.state.tables[missing.Table].Live != nil:
+		return extendHint(err, remedy.SyncTableDamaged(r.sync.Advice, r.sync.estimate(ctx, r.state, r.state.tables[missing.Table].Live.Name)))
 	case unfit == nil: // a first copy that is still reading needs no remedy either, since it gets the new value
-	case r.followedByID()[unfit.ID] != nil:
-		return extendHint(err, remedy.SyncValueUnfit(r.Advice, r.estimate(ctx, r.state, r.followedByID()[unfit.ID].Live.Name)))
-	case r.has(func(table *tableState) bool { return table.isLoaded() && table.copy.Table.ID == unfit.ID }):
-		return extendHint(err, remedy.SyncValueUnfit(r.Advice, r.estimate(ctx, r.state)))
+	case r.state.followedByID()[unfit.ID] != nil:
+		return extendHint(err, remedy.SyncValueUnfit(r.sync.Advice, r.sync.estimate(ctx, r.state, r.state.followedByID()[unfit.ID].Live.Name)))
+	case r.state.has(func(table *tableState) bool { return table.isLoaded() && table.copy.Table.ID == unfit.ID }):
+		return extendHint(err, remedy.SyncValueUnfit(r.sync.Advice, r.sync.estimate(ctx, r.state)))
 	}
 
 	return err
@@ -105,7 +105,7 @@ func (s *Sync) estimate(ctx context.Context, known *state, names ...db.Name) (co
 
 // RecopyCost says what Recopy costs.
 func (s *Sync) RecopyCost(ctx context.Context, patterns []string) (cost string, err error) {
-	err = s.withState(ctx, func(_ db.Session, known *state) error {
+	err = s.store().withState(ctx, func(_ db.Session, known *state) error {
 		var names []db.Name
 		for _, table := range known.sorted(func(table *tableState) bool { return table.isNamedBy(patterns) }) {
 			names = append(names, table.Live.Name)
@@ -119,8 +119,4 @@ func (s *Sync) RecopyCost(ctx context.Context, patterns []string) (cost string, 
 
 func (t *tableState) isNamedBy(patterns []string) bool {
 	return t.Live != nil && !t.IsGone && matchesAny(patterns, t.Live.Name)
-}
-
-func (s *Sync) errAlreadyFinished() error {
-	return fault.Permanent(ErrFinished, remedy.SyncFinished(s.Advice))
 }

@@ -4,19 +4,36 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/message"
 )
+
+// tableAlterer changes the definitions of the target's tables in one term.
+type tableAlterer struct {
+	Term    *tenure
+	Target  db.Target
+	Choices db.Choices
+	// Rules has the key with which the fills of new columns are masked.
+	Rules rules.Settings
+	Log   *slog.Logger
+	// Compare is db.Diff, with what the source knows about rewrites.
+	Compare func(before, after *db.Table) *db.Difference
+	// OnAlter is called before each statement.
+	OnAlter func()
+}
 
 // alterer carries a difference to a table of the target. It looks at that table before each step, since an
 // operator or an interrupted run may have taken the step already.
 type alterer struct {
-	*run
-	*db.Difference
+	owner    *tableAlterer
+	session  db.Session
+	changes  *db.Difference
 	table    db.Placement
 	existing *db.Table
 	facts    *targetFacts
@@ -26,27 +43,27 @@ type alterer struct {
 
 // alterTable gives a table or its staging table the columns of a new version. It never drops one, and leaves a
 // new key and types that aren't wider to a rebuild. The caller saves the state.
-func (r *run) alterTable(ctx context.Context, table *tableState, name db.Name, changes *db.Difference) (rewrite string, err error) {
-	a := &alterer{run: r, Difference: changes, table: db.Placement{From: changes.After, Name: name}, facts: &table.targetFacts}
+func (a *tableAlterer) alterTable(ctx context.Context, table *tableState, name db.Name, changes *db.Difference) (rewrite string, err error) {
+	c := &alterer{owner: a, session: a.Term.session, changes: changes, table: db.Placement{From: changes.After, Name: name}, facts: &table.targetFacts}
 	if changes.After.Inherit != nil { // a target may have to create an index again
-		a.table.From = changes.Completed()
+		c.table.From = changes.Completed()
 	}
 
 	if name != table.Name {
-		a.facts = &targetFacts{IsCreated: true}
+		c.facts = &targetFacts{IsCreated: true}
 	}
 
-	if a.existing, err = r.session.Describe(ctx, name); err != nil || a.existing == nil {
+	if c.existing, err = a.Term.session.Describe(ctx, name); err != nil || c.existing == nil {
 		return "the target no longer has it", err
 	}
 
 	if changes.AltersColumns() {
-		if err := r.markUnsure(ctx, doubtIndexes(*table, changes)); err != nil {
+		if err := a.markUnsure(ctx, doubtIndexes(*table, changes)); err != nil {
 			return "", err
 		}
 	}
 
-	for _, step := range []func(context.Context) error{a.dropIndexes, a.keepDropped, a.renameColumns, a.addColumns, a.changeTypes, a.allowNulls} {
+	for _, step := range []func(context.Context) error{c.dropIndexes, c.keepDropped, c.renameColumns, c.addColumns, c.changeTypes, c.allowNulls} {
 		if err := step(ctx); err != nil {
 			return "", err
 		}
@@ -54,10 +71,10 @@ func (r *run) alterTable(ctx context.Context, table *tableState, name db.Name, c
 
 	// A staging table becomes the table, with the columns that it has kept.
 	if name != table.Name && table.Live == nil {
-		table.Kept = append(table.Kept, a.facts.Kept...)
+		table.Kept = append(table.Kept, c.facts.Kept...)
 	}
 
-	return a.needsCopy, nil
+	return c.needsCopy, nil
 }
 
 // doubtIndexes makes the indexes of a table look redefined if a column takes the name of another. After a crash in
@@ -77,19 +94,19 @@ func doubtIndexes(table tableState, changes *db.Difference) tableState {
 	return table
 }
 
-func (r *run) runAlteration(ctx context.Context, table db.Placement, change db.Alteration) error {
-	if err := r.checkGate(); err != nil {
+func (a *tableAlterer) runAlteration(ctx context.Context, table db.Placement, change db.Alteration) error {
+	if err := a.Term.checkGate(); err != nil {
 		return err
 	}
 
-	table.From = r.rules.Bind(table.From).MaskFills(r.Rules.Key)
-	r.Log.Info("a table is altered", "statement", r.session.Explain(table, change))
-	r.audit.interrupt()
-	return r.session.Alter(ctx, table, change)
+	table.From = a.Term.state.rules.Bind(table.From).MaskFills(a.Rules.Key)
+	a.Log.Info("a table is altered", "statement", a.Term.session.Explain(table, change))
+	a.OnAlter()
+	return a.Term.session.Alter(ctx, table, change)
 }
 
 func (a *alterer) alter(ctx context.Context, table db.Placement, change db.Alteration) (err error) {
-	if err := a.runAlteration(ctx, table, change); errors.Is(err, errors.ErrUnsupported) {
+	if err := a.owner.runAlteration(ctx, table, change); errors.Is(err, errors.ErrUnsupported) {
 		a.needsCopy, a.facts.IsUnsure = "the target can't alter it in place", true
 	} else if err != nil {
 		return err
@@ -103,14 +120,14 @@ func (a *alterer) alter(ctx context.Context, table db.Placement, change db.Alter
 }
 
 func (a *alterer) dropIndexes(ctx context.Context) error {
-	a.facts.noteObsolete(a.Difference)
-	for _, index := range a.DroppedUnique {
-		if !a.facts.IsCreated && len(index.Columns) > 0 && slices.Equal(index.Columns, keyNames(a.After)) {
+	a.facts.noteObsolete(a.changes)
+	for _, index := range a.changes.DroppedUnique {
+		if !a.facts.IsCreated && len(index.Columns) > 0 && slices.Equal(index.Columns, keyNames(a.changes.After)) {
 			continue // it has become the key
 		}
 
 		// The name of an index may derive from the table for which it was created.
-		if err := a.alter(ctx, db.Placement{From: a.Before, Name: a.table.Name}, db.Alteration{Kind: db.DropIndex, Name: index.TargetName()}); err != nil {
+		if err := a.alter(ctx, db.Placement{From: a.changes.Before, Name: a.table.Name}, db.Alteration{Kind: db.DropIndex, Name: index.TargetName()}); err != nil {
 			return err
 		}
 	}
@@ -119,14 +136,14 @@ func (a *alterer) dropIndexes(ctx context.Context) error {
 }
 
 func (a *alterer) keepDropped(ctx context.Context) error {
-	for _, i := range a.Dropped {
-		name := a.Before.Columns[i].Name
+	for _, i := range a.changes.Dropped {
+		name := a.changes.Before.Columns[i].Name
 		at := a.existing.Find(name)
 		if at < 0 {
 			continue
 		}
 
-		a.Log.Warn("the source no longer has a column, or it is left out now; the target keeps it", "table", a.table.Name.String(), "column", name)
+		a.owner.Log.Warn("the source no longer has a column, or it is left out now; the target keeps it", "table", a.table.Name.String(), "column", name)
 		if a.facts.Kept = append(a.facts.Kept, name); !a.existing.Columns[at].Nullable && !slices.Contains(a.existing.Key, at) {
 			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Name: name}); err != nil {
 				return err
@@ -149,11 +166,11 @@ func (a *alterer) moveAside(ctx context.Context, name, suffix string) (string, e
 	}
 
 	free := stem + suffix
-	for n := 2; a.existing.Find(free) >= 0 || a.After.Find(free) >= 0; n++ {
+	for n := 2; a.existing.Find(free) >= 0 || a.changes.After.Find(free) >= 0; n++ {
 		free = stem + suffix + strconv.Itoa(n)
 	}
 
-	renamed := &db.Table{System: a.existing.System, Name: a.After.Name, Columns: []db.Column{a.existing.Columns[a.existing.Find(name)]}}
+	renamed := &db.Table{System: a.existing.System, Name: a.changes.After.Name, Columns: []db.Column{a.existing.Columns[a.existing.Find(name)]}}
 	renamed.Columns[0].Name = free
 	return free, a.alter(ctx, db.Placement{From: renamed, Name: a.table.Name}, db.Alteration{Kind: db.RenameColumn, Name: name, FreesName: suffix == droppedSuffix})
 }
@@ -176,16 +193,16 @@ func (a *alterer) freeName(ctx context.Context, name string) error {
 	}
 
 	a.facts.Kept = append(a.facts.Kept, moved)
-	a.Log.Warn("a column was renamed, since the source uses its name for another", "table", a.table.Name.String(), "column", name, "to", moved)
+	a.owner.Log.Warn("a column was renamed, since the source uses its name for another", "table", a.table.Name.String(), "column", name, "to", moved)
 	return nil
 }
 
 func (a *alterer) renameColumns(ctx context.Context) (err error) {
 	// Columns may have swapped their names, so those whose name another one needs get a temporary name first.
-	names := make([]string, len(a.Renamed))
-	for n, i := range a.Renamed {
-		names[n] = a.Before.Columns[a.Origins[i]].Name
-		isNeeded := slices.ContainsFunc(a.Renamed, func(other int) bool { return a.After.Columns[other].Name == names[n] })
+	names := make([]string, len(a.changes.Renamed))
+	for n, i := range a.changes.Renamed {
+		names[n] = a.changes.Before.Columns[a.changes.Origins[i]].Name
+		isNeeded := slices.ContainsFunc(a.changes.Renamed, func(other int) bool { return a.changes.After.Columns[other].Name == names[n] })
 		if isNeeded && a.existing.Find(names[n]) >= 0 {
 			if names[n], err = a.moveAside(ctx, names[n], "_renamed"); err != nil {
 				return err
@@ -193,12 +210,12 @@ func (a *alterer) renameColumns(ctx context.Context) (err error) {
 		}
 	}
 
-	for n, i := range a.Renamed {
+	for n, i := range a.changes.Renamed {
 		if a.existing.Find(names[n]) < 0 {
 			continue
 		}
 
-		name := a.After.Columns[i].Name
+		name := a.changes.After.Columns[i].Name
 		if err := a.freeName(ctx, name); err != nil {
 			return err
 		}
@@ -208,7 +225,7 @@ func (a *alterer) renameColumns(ctx context.Context) (err error) {
 		}
 
 		if a.existing.Find(name) >= 0 {
-			return fault.Permanent(fmt.Errorf("column %s of %s was renamed to %s, and the target has both", names[n], a.After.Name, name), "drop one of them in the target")
+			return fault.Permanent(fmt.Errorf("column %s of %s was renamed to %s, and the target has both", names[n], a.changes.After.Name, name), "drop one of them in the target")
 		}
 
 		if err := a.alter(ctx, a.table, db.Alteration{Kind: db.RenameColumn, Column: i, Name: names[n]}); err != nil {
@@ -220,9 +237,9 @@ func (a *alterer) renameColumns(ctx context.Context) (err error) {
 }
 
 func (a *alterer) addColumns(ctx context.Context) error {
-	for i, column := range a.After.Columns {
-		isNew := a.Origins[i] < 0
-		if at := a.existing.Find(column.Name); isNew && (at < 0 || slices.Contains(a.facts.Kept, column.Name) || !a.session.Holds(a.After, i, &a.existing.Columns[at])) {
+	for i, column := range a.changes.After.Columns {
+		isNew := a.changes.Origins[i] < 0
+		if at := a.existing.Find(column.Name); isNew && (at < 0 || slices.Contains(a.facts.Kept, column.Name) || !a.session.Holds(a.changes.After, i, &a.existing.Columns[at])) {
 			if err := a.freeName(ctx, column.Name); err != nil {
 				return err
 			}
@@ -254,14 +271,14 @@ func (a *alterer) addColumns(ctx context.Context) error {
 // changeTypes widens the columns that have the type of the source. One that the user gave another type stays
 // as it is, and each value is checked.
 func (a *alterer) changeTypes(ctx context.Context) error {
-	for _, i := range a.Retyped {
-		was, is := &a.Before.Columns[a.Origins[i]], &a.After.Columns[i]
+	for _, i := range a.changes.Retyped {
+		was, is := &a.changes.Before.Columns[a.changes.Origins[i]], &a.changes.After.Columns[i]
 		existing := &a.existing.Columns[a.existing.Find(is.Name)]
 		if a.isRespelled(was, is, existing) {
 			a.needsCopy = fmt.Sprintf("column %s was changed from %s to %s, and the target has its values as text", is.Name, was.Native, is.Native)
 		}
 
-		if !a.IsWidened(i) || a.session.Holds(a.After, i, existing) || !a.session.Holds(a.Before, a.Origins[i], existing) {
+		if !a.changes.IsWidened(i) || a.session.Holds(a.changes.After, i, existing) || !a.session.Holds(a.changes.Before, a.changes.Origins[i], existing) {
 			continue
 		}
 
@@ -276,14 +293,14 @@ func (a *alterer) changeTypes(ctx context.Context) error {
 // isRespelled reports whether the target's texts differ from those that the source sends from now on. MySQL writes all
 // digits of a scale, so 1.50 becomes 1.5000. SQLite also keeps a time as text, whatever the type of its column.
 func (a *alterer) isRespelled(was, is, existing *db.Column) bool {
-	return a.After.System == message.SystemMySQL && was.Scale != is.Scale && (existing.Type == message.TypeText || a.existing.System == message.SystemSQLite)
+	return a.changes.After.System == message.SystemMySQL && was.Scale != is.Scale && (existing.Type == message.TypeText || a.existing.System == message.SystemSQLite)
 }
 
 func (a *alterer) allowNulls(ctx context.Context) error {
 	for at, column := range a.existing.Columns {
-		i := a.After.Find(column.Name)
-		isRelaxed := slices.Contains(a.Relaxed, i) || a.facts.IsCreated && a.facts.IsUnsure && (i < 0 || a.After.Columns[i].Nullable)
-		isRelaxed = isRelaxed || a.facts.IsCreated && i >= 0 && a.Choices.MayBecomeNull(a.After, i)
+		i := a.changes.After.Find(column.Name)
+		isRelaxed := slices.Contains(a.changes.Relaxed, i) || a.facts.IsCreated && a.facts.IsUnsure && (i < 0 || a.changes.After.Columns[i].Nullable)
+		isRelaxed = isRelaxed || a.facts.IsCreated && i >= 0 && a.owner.Choices.MayBecomeNull(a.changes.After, i)
 		if isRelaxed && !column.Nullable && !slices.Contains(a.existing.Key, at) {
 			if err := a.alter(ctx, a.table, db.Alteration{Kind: db.AllowNull, Column: max(i, 0), Name: column.Name}); err != nil {
 				return err
@@ -292,4 +309,45 @@ func (a *alterer) allowNulls(ctx context.Context) error {
 	}
 
 	return nil
+}
+
+func (a *tableAlterer) dropObsolete(ctx context.Context, table *tableState, version *db.Table) error {
+	if len(table.ObsoleteIndexes) == 0 {
+		return nil
+	}
+
+	for _, name := range table.ObsoleteIndexes {
+		if err := a.runAlteration(ctx, db.Placement{From: version, Name: table.Name}, db.Alteration{Kind: db.DropIndex, Name: name}); err != nil {
+			return err
+		}
+	}
+
+	table.ObsoleteIndexes = nil
+	a.Term.state.saveTable(table)
+	return nil
+}
+
+// markUnsure comes before a step that no rollback undoes. It asks for new copies, unless the run gets to its next
+// commit. The changes before the step can't be applied again, since they are of another version.
+func (a *tableAlterer) markUnsure(ctx context.Context, tables ...tableState) error {
+	if a.Target.Traits().AltersInTransaction {
+		return nil
+	}
+
+	items := map[string][]byte{}
+	for _, table := range tables {
+		if table.NeedsCopy = true; table.Live != nil {
+			table.Stale, table.IsUnsure = "it was being altered when a round ended", true
+		}
+
+		items[tablePrefix+table.hash()] = encode(&table)
+	}
+
+	session, err := a.Term.store.connect(ctx, a.Term.state.term)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+
+	return a.Term.commitIn(ctx, session, a.Term.state.term, items)
 }

@@ -28,7 +28,7 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 			continue
 		}
 
-		if f.cascading.rows > 0 && !c.isReferenced && !f.mayOvertakeCascades(c) {
+		if f.cascades.hasBatch() && !c.isReferenced && !f.mayOvertakeCascades(c) {
 			if err := f.flush(ctx); err != nil {
 				return err
 			}
@@ -88,7 +88,10 @@ func (f *follower) applyChange(ctx context.Context, to *destination, c *change) 
 	}
 
 	f.touch(to)
-	to.noteTexts(next.new)
+	if to.cascaded != nil {
+		to.cascaded.noteTexts(next.new)
+	}
+
 	if key := to.From.Key; next.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
 		return f.move(ctx, next)
 	}
@@ -116,7 +119,7 @@ func (f *follower) move(ctx context.Context, c write) error {
 		f.writes = append(f.writes, write{to: to, op: message.OpDelete, old: c.old})
 		f.noteIncomplete(to, c.new)
 		return nil
-	case !isWhole && !f.Target.Traits().IsAtomic:
+	case !isWhole && !f.sync.Target.Traits().IsAtomic:
 		if err := f.forbidRepeat(ctx, table); err != nil {
 			return err
 		}
@@ -143,8 +146,8 @@ func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
 		marked.Stale = "a run ended while a row with a large value changed its key"
 	}
 
-	f.saveTable(table.tableState)
-	return f.commitIn(ctx, f.session, f.term, map[string][]byte{tablePrefix + table.hash(): encode(&marked)})
+	f.state.saveTable(table.tableState)
+	return f.term.commitIn(ctx, f.session, f.state.term, map[string][]byte{tablePrefix + table.hash(): encode(&marked)})
 }
 
 // copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
@@ -156,9 +159,9 @@ func (f *follower) copyAgain(table *followed, reason string) error {
 // noteStale uses the ID, because a rollback may take the table's name back.
 func (f *follower) noteStale(table *followed, reason string) {
 	if table.staging != nil && table.copy != nil {
-		f.staleTables[table.copy.Table.ID] = reason
+		f.findings.staleTables[table.copy.Table.ID] = reason
 	} else {
-		f.staleTables[table.Live.ID] = reason
+		f.findings.staleTables[table.Live.ID] = reason
 	}
 }
 
@@ -229,7 +232,7 @@ func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 	for _, set := range sets {
 		if table := f.byID[set.From.ID]; err == nil && set.Missing > 0 && set.Name == table.Name && !table.hasWarned {
 			missing := remedy.Differences{Tables: []string{set.From.Name.String()}, Wrong: remedy.Unknown}
-			f.Log.Warn("the target lacks rows that the source has changed", "table", table.Name.String(), "fix", remedy.SyncRowsDiffer(f.Advice, missing))
+			f.sync.Log.Warn("the target lacks rows that the source has changed", "table", table.Name.String(), "fix", remedy.SyncRowsDiffer(f.sync.Advice, missing))
 			table.hasWarned = true
 		}
 	}

@@ -12,8 +12,9 @@ import (
 
 // Audit is what a run offers to its Sync.Auditor, which uses it from one goroutine at a time.
 type Audit struct {
-	run  *run
-	term uint64
+	store      store
+	term       uint64
+	commitGate func() error
 
 	observed wait.Signal
 	mu       sync.Mutex
@@ -24,25 +25,25 @@ type Audit struct {
 	cancelScan context.CancelCauseFunc
 }
 
-// startAudit runs the Auditor, if there is one, until stop is called.
-func (r *run) startAudit(ctx context.Context) (stop func()) {
-	if r.Auditor == nil {
+// start runs an auditor in a term, unless it is nil, until stop is called.
+func (a *Audit) start(ctx context.Context, term *tenure, auditor func(context.Context, *Audit)) (stop func()) {
+	if auditor == nil {
 		return func() {}
 	}
 
-	r.audit.run, r.audit.term = r, r.term
+	a.store, a.term, a.commitGate = term.store, term.state.term, term.checkCommitGate
 	ctx, cancel := context.WithCancel(ctx)
-	var auditor sync.WaitGroup
-	auditor.Go(panics.Supervise(ctx, func() { r.Auditor(ctx, &r.audit) }))
+	var running sync.WaitGroup
+	running.Go(panics.Supervise(ctx, func() { auditor(ctx, a) }))
 
 	return func() {
 		cancel()
-		auditor.Wait()
+		running.Wait()
 	}
 }
 
 // Connect opens a session of the run's term. So the next owner ends it, with its locks.
-func (a *Audit) Connect(ctx context.Context) (db.Session, error) { return a.run.connect(ctx, a.term) }
+func (a *Audit) Connect(ctx context.Context) (db.Session, error) { return a.store.connect(ctx, a.term) }
 
 // AwaitMigrations waits until the sync has dealt with all that the source has done by now. A position doesn't prove
 // that, since the log may not show a migration.

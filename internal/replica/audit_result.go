@@ -29,9 +29,6 @@ type AuditResult struct {
 	Failures int `json:"failures,omitempty"`
 }
 
-// IsFollowed reports whether the table is published and gets changes, with no new copy under way.
-func (t TableStatus) IsFollowed() bool { return t.Phase == PhaseFollowing || t.Phase == PhasePartial }
-
 // loadAudits has nil for a damaged item, which the next audit replaces.
 func loadAudits(items map[string][]byte) map[string]*AuditResult {
 	results := map[string]*AuditResult{}
@@ -50,16 +47,6 @@ func loadAudits(items map[string][]byte) map[string]*AuditResult {
 
 func (t *tableState) auditItem() string { return auditPrefix + t.hash() }
 
-// auditedStatus is the status of a table with its AuditResult.
-func (s *state) auditedStatus(table *tableState) TableStatus {
-	status := table.status()
-	if table.Live != nil && !table.IsGone {
-		status.Audit = s.audits[table.auditItem()]
-	}
-
-	return status
-}
-
 // removeAudits also finds a result that was stored just after its table was renamed.
 func (s *state) removeAudits() {
 	for name := range s.audits {
@@ -77,7 +64,7 @@ func (a *Audit) Store(ctx context.Context, name db.Name, change func(*AuditResul
 
 	table := &tableState{Name: name}
 	known, err := loadState(ctx, session, tablePrefix+table.hash(), copyPrefix+table.hash(), table.auditItem())
-	if err != nil || known.tables[name] == nil || !known.tables[name].status().IsFollowed() {
+	if err != nil || known.tables[name] == nil || !known.tables[name].isSettled() {
 		return nil, err
 	}
 
@@ -87,7 +74,7 @@ func (a *Audit) Store(ctx context.Context, name db.Name, change func(*AuditResul
 	}
 
 	change(result)
-	if err := a.run.checkCommitGate(); err != nil {
+	if err := a.commitGate(); err != nil {
 		return nil, err
 	}
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 
@@ -15,21 +16,68 @@ import (
 // cascadeRows is how many deleted parents cascade together, and how many values one statement matches.
 const cascadeRows = 2000
 
+// errStaleCascade means that some destinations were marked as stale, and the open transaction must be given up.
+var errStaleCascade = errors.New("a cascade has outdated some tables")
+
+// cascadeApplier applies the cascades of one stream.
+type cascadeApplier struct {
+	Source   db.Source
+	Session  db.Session
+	Follower cascadeFollower
+	Choices  db.Choices
+	Log      *slog.Logger
+	Doubts   cascadeDoubts
+
+	tables []*cascadeTable
+	// edges has the cascades by their parents, and known by their JSON.
+	edges map[db.Name][]*edge
+	known map[string]*edge
+	batch cascadeBatch
+}
+
+// cascadeDoubts has the tables that a cascade has outdated, by their names in the target.
+type cascadeDoubts struct{ IsDoubted, NeedsOneSnapshot map[db.Name]bool }
+
 // edge is a cascade with all destinations that it can reach.
 type edge struct {
 	db.Cascade
-	reached []*destination
+	reached []*cascadeTable
 }
 
-// cascaded is what a destination needs for cascades.
-type cascaded struct {
-	cascades []db.Cascade
+// cascadeFollower is the reader of the log, which collects the other writes.
+type cascadeFollower interface {
+	// FlushFirst applies some of the waiting writes.
+	FlushFirst(ctx context.Context, count int) error
+	// Newest returns the newest stored version of a table, or nil if it gets no changes.
+	Newest(id string) *db.Table
+}
+
+// cascadeDestination is a published table or a staging table, as its follower knows it now.
+type cascadeDestination interface {
+	Version() *db.Table
+	TargetName() db.Name
+	// IsLive reports whether the published table gets changes.
+	IsLive() bool
+	// Touch notes that the open transaction has used it.
+	Touch()
+	// MarkStale asks for a new copy.
+	MarkStale(reason string)
+}
+
+// cascadeTable is a destination that cascades can reach.
+type cascadeTable struct {
+	destination cascadeDestination
+	stored      *tableState
+	isStaging   bool
+	cascades    []db.Cascade
 	// existing describes the target's table while it has the version describedAt.
 	existing, describedAt *db.Table
 	// alphabets has what is known about the texts of some columns, by their names.
 	alphabets map[string]alphabet
 	scans     int
 }
+
+func (t *cascadeTable) version() *db.Table { return t.destination.Version() }
 
 // effect has the new values of an update, by the lower-case names of their columns. It is nil for a delete.
 type effect map[string][]byte
@@ -50,64 +98,40 @@ type cascadeBatch struct {
 	earlierWrites int
 }
 
-func (b *cascadeBatch) isUpdate() bool { return b.origins[0].effect != nil }
-
-// watchCascades joins the cascades of all destinations.
-func (f *follower) watchCascades() {
-	stream, ok := f.inbox.stream.(db.CascadeStream)
-	if !ok {
-		return
+// add joins the cascades that can reach a destination with all others.
+func (a *cascadeApplier) add(destination cascadeDestination, stored *tableState, isStaging bool, cascades []db.Cascade) *cascadeTable {
+	if a.edges == nil {
+		a.edges, a.known = map[db.Name][]*edge{}, map[string]*edge{}
 	}
 
-	f.edges = map[db.Name][]*edge{}
-	known := map[string]*edge{}
-	for _, to := range f.destinations {
-		cascades := to.table.Cascades
-		if to.isStaging {
-			cascades = to.table.copy.Cascades
+	to := &cascadeTable{destination: destination, stored: stored, isStaging: isStaging, cascades: cascades}
+	a.tables = append(a.tables, to)
+	for _, cascade := range cascades {
+		id := string(encode(cascade))
+		if a.known[id] == nil {
+			a.known[id] = &edge{Cascade: cascade}
+			a.edges[cascade.Parent] = append(a.edges[cascade.Parent], a.known[id])
 		}
 
-		if len(cascades) == 0 || !stream.Watch(to.version().Name, cascades) {
-			continue
-		}
-
-		if to.cascades = cascades; to.isStaging {
-			f.inbox.watched = append(f.inbox.watched, to.table.copy.View, to.table.copy.LastView)
-		}
-
-		for _, cascade := range cascades {
-			id := string(encode(cascade))
-			if known[id] == nil {
-				known[id] = &edge{Cascade: cascade}
-				f.edges[cascade.Parent] = append(f.edges[cascade.Parent], known[id])
-			}
-
-			known[id].reached = append(known[id].reached, to)
-		}
+		a.known[id].reached = append(a.known[id].reached, to)
 	}
+
+	return to
 }
 
-// version returns From, or the stored version until the stream has brought one.
-func (d *destination) version() *db.Table {
-	if d.From != nil {
-		return d.From
-	}
+// hasBatch reports whether some changes have yet to cascade.
+func (a *cascadeApplier) hasBatch() bool { return a.batch.rows > 0 }
 
-	stored, _ := d.versions()
-	return *stored
+// hasRoomFor reports whether a change can join the batch, if it may also overtake it.
+func (a *cascadeApplier) hasRoomFor(c *change) bool {
+	return a.batch.rows < cascadeRows && a.batch.views == c.views && c.op == message.OpDelete
 }
 
-// queueCascade follows a db.EventReferenced.
-func (f *follower) queueCascade(ctx context.Context, c *change) error {
-	batch := &f.cascading
-	if batch.rows > 0 && (batch.rows >= cascadeRows || batch.views != c.views || c.op != message.OpDelete || !f.mayOvertakeCascades(c)) {
-		if err := f.flush(ctx); err != nil {
-			return err
-		}
-	}
-
+// queue adds a db.EventReferenced to the batch. waitingWrites counts the writes that come before it.
+func (a *cascadeApplier) queue(c *change, waitingWrites int) {
+	batch := &a.batch
 	if batch.rows++; batch.rows == 1 {
-		batch.views, batch.earlierWrites = c.views, len(f.writes)
+		batch.views, batch.earlierWrites = c.views, waitingWrites
 	}
 
 	at := slices.IndexFunc(batch.origins, func(from origin) bool { return from.table == c.table })
@@ -116,7 +140,6 @@ func (f *follower) queueCascade(ctx context.Context, c *change) error {
 	}
 
 	batch.origins[at].rows = append(batch.origins[at].rows, c.old)
-	return nil
 }
 
 func effectOf(c *change) effect {
@@ -134,71 +157,51 @@ func effectOf(c *change) effect {
 	return changed
 }
 
-// mayOvertakeCascades reports whether a change has the same result before and after the cascades of the batch.
-func (f *follower) mayOvertakeCascades(c *change) bool {
-	if f.cascading.isUpdate() || c.kind != db.EventChange && c.kind != db.EventReferenced {
+// mayOvertake reports whether a change has the same result before and after the batch. live and staging are
+// its tables, or nil if no cascade reaches them.
+func (a *cascadeApplier) mayOvertake(c *change, live, staging *cascadeTable) bool {
+	if isUpdate := a.batch.origins[0].effect != nil; isUpdate || c.kind != db.EventChange && c.kind != db.EventReferenced {
 		return false
 	}
 
-	table := f.byID[c.table.ID]
-	if table == nil {
-		return true
-	}
-
 	// If the delete of a parent doesn't cascade, no later one may pass through its row.
-	isPlainDelete := c.op == message.OpDelete && (c.kind == db.EventReferenced || !slices.ContainsFunc(f.edges[c.table.Name], cascadesDeletes))
-	isSafe := func(to *destination) bool {
-		return to == nil || len(to.cascades) == 0 || isPlainDelete && len(to.version().Key) > 0
-	}
+	isPlainDelete := c.op == message.OpDelete && (c.kind == db.EventReferenced || !slices.ContainsFunc(a.edges[c.table.Name], cascadesDeletes))
+	isSafe := func(to *cascadeTable) bool { return to == nil || isPlainDelete && len(to.version().Key) > 0 }
 
-	return isSafe(table.live) && isSafe(table.staging)
+	return isSafe(live) && isSafe(staging)
 }
 
 func cascadesDeletes(e *edge) bool { return e.OnDelete != "" }
 
-// flushWith applies the waiting writes, then one more unless it is nil, and then their cascades. The steps are planned
-// first, since the target may have some of the foreign keys, and then deletes the rows that lead to others.
-func (f *follower) flushWith(ctx context.Context, last func() error) error {
-	steps, err := f.planCascades(ctx)
-	if err != nil {
-		return err
-	}
-
-	if err := f.flushFirst(ctx, len(f.writes)); err != nil {
-		return err
-	}
-
-	if last != nil {
-		if err := last(); err != nil {
-			return err
-		}
-	}
-
+// apply runs the steps of a plan, and counts the rows that they have changed.
+func (a *cascadeApplier) apply(ctx context.Context, steps []*cascadeStep) (total int64, err error) {
 	for _, step := range steps {
-		if err := f.applyStep(ctx, step); errors.Is(err, db.ErrOrder) || errors.Is(err, db.ErrValue) {
-			return f.copyAgain(step.to.table, "the target refuses a cascade of the foreign key "+step.Name)
+		rows, err := a.applyStep(ctx, step)
+		if total += rows; errors.Is(err, db.ErrOrder) || errors.Is(err, db.ErrValue) {
+			step.to.destination.MarkStale("the target refuses a cascade of the foreign key " + step.Name)
+			return total, errStaleCascade
 		} else if err != nil {
-			return cause.At(cause.Output, err)
+			return total, cause.At(cause.Output, err)
 		}
 	}
 
-	return nil
+	return total, nil
 }
 
-func (f *follower) applyStep(ctx context.Context, step *cascadeStep) error {
+func (a *cascadeApplier) applyStep(ctx context.Context, step *cascadeStep) (total int64, err error) {
 	patch, watch := step.patch(), cause.WatchOf(ctx)
-	f.touch(step.to)
+	step.to.destination.Touch()
 	step.to.noteTexts(patch)
 
 	for match := range step.matches() {
 		watch.Begin()
-		rows, err := f.session.(db.Matcher).ChangeMatching(ctx, match, patch)
+		rows, err := a.Session.(db.Matcher).ChangeMatching(ctx, match, patch)
 		if watch.End(); err != nil {
-			return err
+			return total, err
 		}
 
-		f.rows += rows
+		total += rows
 	}
 
-	return nil
+	return total, nil
 }

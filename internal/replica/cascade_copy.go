@@ -39,7 +39,7 @@ func (s *Sync) findCascades(ctx context.Context, session db.Session, tables []*d
 
 // requireCascades fails if the cascades of a table can't be followed.
 func (r *run) requireCascades(ctx context.Context, session db.Session, tables []*db.Table) (map[string][]db.Cascade, error) {
-	found, problems, err := r.findCascades(ctx, session, tables)
+	found, problems, err := r.sync.findCascades(ctx, session, tables)
 	if problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsWarning }); len(problems) > 0 {
 		return nil, fault.Permanent(&ProblemsError{problems}, "")
 	}
@@ -54,16 +54,16 @@ func (r *run) recheckCascades(ctx context.Context, placements []db.Placement) er
 	}
 
 	known := slices.DeleteFunc(slices.Clone(placements), func(placement db.Placement) bool {
-		table := r.tables[placement.Name]
+		table := r.state.tables[placement.Name]
 		return table == nil || !table.isFollowed() && table.copy == nil
 	})
-	present, _, err := r.findCascades(ctx, r.session, lists.Map(known, func(placement db.Placement) *db.Table { return placement.From }))
+	present, _, err := r.sync.findCascades(ctx, r.term.session, lists.Map(known, func(placement db.Placement) *db.Table { return placement.From }))
 	if err != nil {
 		return err
 	}
 
 	for _, placement := range known {
-		table, cascades := r.tables[placement.Name], present[placement.From.ID]
+		table, cascades := r.state.tables[placement.Name], present[placement.From.ID]
 		if table.isFollowed() && !reflect.DeepEqual(table.Cascades, cascades) || table.copy != nil && !reflect.DeepEqual(table.copy.Cascades, cascades) {
 			r.markStale(table, changedCascades)
 		}
@@ -75,21 +75,23 @@ func (r *run) recheckCascades(ctx context.Context, placements []db.Placement) er
 
 // takeDoubts keeps the next copy of a table from meeting the same cascade that can't be proved.
 func (r *run) takeDoubts() {
-	hasPublished := r.has((*tableState).isFollowed)
-	for _, table := range r.sorted(func(table *tableState) bool { return r.doubtedTables[table.Name] || r.wholeTables[table.Name] }) {
+	hasPublished := r.state.has((*tableState).isFollowed)
+	for _, table := range r.state.sorted(func(table *tableState) bool {
+		return r.findings.doubts.IsDoubted[table.Name] || r.findings.doubts.NeedsOneSnapshot[table.Name]
+	}) {
 		table.HoldsOthers = table.Live == nil && hasPublished // a published table is stale
-		table.IsReadWhole = table.IsReadWhole || r.wholeTables[table.Name]
-		if r.saveTable(table); table.copy != nil {
-			r.noteProgress() // such rounds count as setbacks
+		table.IsReadWhole = table.IsReadWhole || r.findings.doubts.NeedsOneSnapshot[table.Name]
+		if r.state.saveTable(table); table.copy != nil {
+			r.findings.noteProgress() // such rounds count as setbacks
 		}
 
 		if table.Live == nil {
-			r.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", "a cascade has reached it during its copy")
+			r.sync.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", "a cascade has reached it during its copy")
 		}
 	}
 
-	clear(r.doubtedTables)
-	clear(r.wholeTables)
+	clear(r.findings.doubts.IsDoubted)
+	clear(r.findings.doubts.NeedsOneSnapshot)
 }
 
 func passesThrough(cascades []db.Cascade, table db.Name) bool {
@@ -120,17 +122,17 @@ func firstLevel(tables []*db.Table, cascades map[string][]db.Cascade) []*db.Tabl
 func (c *copier) openSnapshot(ctx context.Context, tables []*db.Table) error {
 	r := c.owner
 	for {
-		before, err := r.requireCascades(ctx, r.session, tables)
+		before, err := r.requireCascades(ctx, r.term.session, tables)
 		if err != nil {
 			return err
 		}
 
 		first := firstLevel(tables, before)
-		if c.snapshot, err = r.Source.Snapshot(ctx, first); err != nil {
+		if c.snapshot, err = r.sync.Source.Snapshot(ctx, first); err != nil {
 			return err
 		}
 
-		c.cascades, err = r.requireCascades(ctx, r.session, first)
+		c.cascades, err = r.requireCascades(ctx, r.term.session, first)
 		if err == nil && !slices.ContainsFunc(first, func(table *db.Table) bool { return !reflect.DeepEqual(before[table.ID], c.cascades[table.ID]) }) {
 			return nil
 		}
@@ -158,7 +160,7 @@ func (c *copier) noteLastView(ctx context.Context, table *tableCopy) error {
 		return nil
 	}
 
-	now, err := c.owner.Source.Now(ctx)
+	now, err := c.owner.sync.Source.Now(ctx)
 	table.state.LastView = db.View(now)
 	return err
 }

@@ -12,7 +12,7 @@ import (
 func (p *cascadePlanner) requireExactChild(ctx context.Context, step *cascadeStep, parent *db.Table) error {
 	for n, i := range step.columns {
 		// The child has only values of its parent, and one that would change the key of a synced table stops the sync.
-		if p.Choices.MaySubstitute(step.to.version(), i) && !p.isInSyncedKey(parent, step.ParentColumns[n]) {
+		if p.applier.Choices.MaySubstitute(step.to.version(), i) && !p.isInSyncedKey(parent, step.ParentColumns[n]) {
 			return maybeSubstituted(step.to.version(), i)
 		}
 	}
@@ -21,14 +21,14 @@ func (p *cascadePlanner) requireExactChild(ctx context.Context, step *cascadeSte
 }
 
 // requireExactParent is the same for columns that others refer to.
-func (p *cascadePlanner) requireExactParent(ctx context.Context, to *destination, names []string) error {
+func (p *cascadePlanner) requireExactParent(ctx context.Context, to *cascadeTable, names []string) error {
 	columns, err := findColumns(to.version(), names)
 	if err != nil {
 		return err
 	}
 
 	for _, i := range columns {
-		if p.Choices.MaySubstitute(to.version(), i) {
+		if p.applier.Choices.MaySubstitute(to.version(), i) {
 			return maybeSubstituted(to.version(), i)
 		}
 	}
@@ -41,17 +41,17 @@ func maybeSubstituted(table *db.Table, column int) error {
 }
 
 func (p *cascadePlanner) isInSyncedKey(table *db.Table, name string) bool {
-	synced := p.byID[table.ID]
+	synced := p.applier.Follower.Newest(table.ID)
 	if synced == nil {
 		return false
 	}
 
-	columns, err := findColumns(synced.newest(), []string{name})
-	return err == nil && slices.Contains(synced.newest().Key, columns[0])
+	columns, err := findColumns(synced, []string{name})
+	return err == nil && slices.Contains(synced.Key, columns[0])
 }
 
 // requireUnrounded fails if the user has given one of the columns a type in which two values may have become one.
-func (p *cascadePlanner) requireUnrounded(ctx context.Context, to *destination, columns []int) error {
+func (p *cascadePlanner) requireUnrounded(ctx context.Context, to *cascadeTable, columns []int) error {
 	for _, i := range columns {
 		column := &to.version().Columns[i]
 		if column.Type != message.TypeDecimal && column.Type != message.TypeTimestamp && column.Type != message.TypeInstant {
@@ -68,7 +68,7 @@ func (p *cascadePlanner) requireUnrounded(ctx context.Context, to *destination, 
 			return err
 		}
 
-		if has := &existing.Columns[at[0]]; (has.Type != column.Type || has.Scale < column.Scale) && !p.session.Holds(to.version(), i, has) {
+		if has := &existing.Columns[at[0]]; (has.Type != column.Type || has.Scale < column.Scale) && !p.applier.Session.Holds(to.version(), i, has) {
 			return unprovable("needs the column " + column.Name + ", whose type in the target may round its values")
 		}
 	}

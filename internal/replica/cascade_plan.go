@@ -10,21 +10,22 @@ import (
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
 // cascadeStep deletes or updates the rows of one destination that refer to some values.
 type cascadeStep struct {
 	*edge
-	to     *destination
+	to     *cascadeTable
 	effect effect
-	// columns are those of the edge in the destination's version. values has one for each, for each changed parent.
+	// columns are the edge's, as indexes in the destination's version. values has one for each, for each changed parent.
 	columns []int
 	values  [][]byte
 }
 
 func (s *cascadeStep) matches() iter.Seq[db.Match] {
 	return func(yield func(db.Match) bool) {
-		match := db.Match{Placement: db.Placement{From: s.to.version(), Name: s.to.Name}, Columns: s.columns}
+		match := db.Match{Placement: db.Placement{From: s.to.version(), Name: s.to.destination.TargetName()}, Columns: s.columns}
 		for values := range slices.Chunk(s.values, cascadeRows*len(s.columns)) {
 			if match.Rows = rowsWithKeys(match.Keyed(), values); !yield(match) {
 				return
@@ -99,26 +100,27 @@ func (u unprovable) Error() string { return string(u) }
 
 // cascadePlanner finds the steps of a batch, level by level. It only reads the rows from before the batch.
 type cascadePlanner struct {
-	*follower
-	cascadeBatch
+	applier *cascadeApplier
+	rules   rules.Set
+	batch   cascadeBatch
 	steps   []*cascadeStep
-	stepsOf map[*destination][]*cascadeStep
+	stepsOf map[*cascadeTable][]*cascadeStep
 	// found has the values that were read, and isFound ends the way through a cycle.
 	found     chunk
 	isFound   map[foundRow]bool
 	hasDoubts bool
 }
 
-// planCascades takes the batch. It returns errReplan if some tables have to be copied again instead.
-func (f *follower) planCascades(ctx context.Context) ([]*cascadeStep, error) {
-	if f.cascading.rows == 0 {
+// plan takes the batch. It returns errStaleCascade if some tables have to be copied again instead.
+func (a *cascadeApplier) plan(ctx context.Context, set rules.Set) ([]*cascadeStep, error) {
+	if a.batch.rows == 0 {
 		return nil, nil
 	}
 
-	p := cascadePlanner{follower: f, cascadeBatch: f.cascading, stepsOf: map[*destination][]*cascadeStep{}, isFound: map[foundRow]bool{}}
-	f.cascading = cascadeBatch{}
-	for i := 0; i < len(p.origins); i++ {
-		from := p.origins[i]
+	p := cascadePlanner{applier: a, rules: set, batch: a.batch, stepsOf: map[*cascadeTable][]*cascadeStep{}, isFound: map[foundRow]bool{}}
+	a.batch = cascadeBatch{}
+	for i := 0; i < len(p.batch.origins); i++ {
+		from := p.batch.origins[i]
 		for _, e := range p.findEdges(from.table.Name, from.effect) {
 			if err := p.doubtIfUnprovable(e, p.followEdge(ctx, e, from)); err != nil {
 				return nil, err
@@ -127,29 +129,29 @@ func (f *follower) planCascades(ctx context.Context) ([]*cascadeStep, error) {
 	}
 
 	if p.hasDoubts {
-		return nil, errReplan
+		return nil, errStaleCascade
 	}
 
 	return p.steps, nil
 }
 
 // lacksBatch reports whether a destination has yet to get the transactions of the batch.
-func (p *cascadePlanner) lacksBatch(to *destination) bool {
+func (p *cascadePlanner) lacksBatch(to *cascadeTable) bool {
 	if to.isStaging {
-		return !p.views.has[to.table.copy.View]
+		return !p.batch.views.has[to.stored.copy.View]
 	}
 
-	return to.table.live != nil && !p.views.isApplied
+	return to.destination.IsLive() && !p.batch.views.isApplied
 }
 
 // isFuzzy reports whether some rows of a destination may have been copied after the batch.
-func (p *cascadePlanner) isFuzzy(to *destination) bool {
-	return to.isStaging && p.views.has[to.table.copy.LastView]
+func (p *cascadePlanner) isFuzzy(to *cascadeTable) bool {
+	return to.isStaging && p.batch.views.has[to.stored.copy.LastView]
 }
 
 // findEdges returns those that an effect on a table sets off, and that matter to a destination.
 func (p *cascadePlanner) findEdges(parent db.Name, ofParent effect) []*edge {
-	return slices.DeleteFunc(slices.Clone(p.edges[parent]), func(e *edge) bool {
+	return slices.DeleteFunc(slices.Clone(p.applier.edges[parent]), func(e *edge) bool {
 		return e.actionFor(ofParent) == "" || !slices.ContainsFunc(e.reached, p.lacksBatch)
 	})
 }
@@ -234,7 +236,7 @@ func (p *cascadePlanner) addStep(ctx context.Context, step *cascadeStep, from or
 	passesValues := from.effect != nil && step.OnUpdate == db.ActionCascade
 	switch {
 	case passesValues && p.isFuzzy(step.to):
-		p.wholeTables[step.to.table.Name] = true
+		p.applier.Doubts.NeedsOneSnapshot[step.to.stored.Name] = true
 		return unprovable("has updated rows while they were copied")
 	case step.effect != nil && step.FeedsGenerated:
 		return unprovable("has changed a generated column")
@@ -274,8 +276,8 @@ func (p *cascadePlanner) doubtIfUnprovable(e *edge, err error) error {
 func (p *cascadePlanner) doubt(e *edge, why string) {
 	for _, to := range e.reached {
 		if p.lacksBatch(to) || to.isStaging {
-			p.noteStale(to.table, "the foreign key "+e.Name+" of "+e.Child.String()+" "+why)
-			p.hasDoubts, p.doubtedTables[to.table.Name] = true, true
+			to.destination.MarkStale("the foreign key " + e.Name + " of " + e.Child.String() + " " + why)
+			p.hasDoubts, p.applier.Doubts.IsDoubted[to.stored.Name] = true, true
 		}
 	}
 }
@@ -283,15 +285,15 @@ func (p *cascadePlanner) doubt(e *edge, why string) {
 // markCycle finds the tables that no order of copies helps, since each needs the other first. They are read in one
 // snapshot, and together.
 func (p *cascadePlanner) markCycle(blocked *edge) {
-	for _, middle := range p.destinations {
+	for _, middle := range p.applier.tables {
 		if !middle.isStaging || middle.version().Name != blocked.Parent {
 			continue
 		}
 
 		for _, to := range blocked.reached {
 			if passesThrough(middle.cascades, to.version().Name) {
-				p.noteStale(middle.table, "a cycle of foreign keys has changed rows while they were copied")
-				p.wholeTables[middle.table.Name], p.wholeTables[to.table.Name] = true, true
+				middle.destination.MarkStale("a cycle of foreign keys has changed rows while they were copied")
+				p.applier.Doubts.NeedsOneSnapshot[middle.stored.Name], p.applier.Doubts.NeedsOneSnapshot[to.stored.Name] = true, true
 			}
 		}
 	}

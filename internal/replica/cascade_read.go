@@ -80,7 +80,7 @@ func (p *cascadePlanner) addOrigin(ctx context.Context, step *cascadeStep, next 
 	})
 
 	for match := range step.matches() {
-		if err := p.session.(db.Matcher).ScanMatching(ctx, reader.target, match, keep); errors.Is(err, db.ErrValue) {
+		if err := p.applier.Session.(db.Matcher).ScanMatching(ctx, reader.target, match, keep); errors.Is(err, db.ErrValue) {
 			return unprovable("has a value that doesn't fit the target")
 		} else if err != nil {
 			return err
@@ -88,7 +88,7 @@ func (p *cascadePlanner) addOrigin(ctx context.Context, step *cascadeStep, next 
 	}
 
 	if len(added.rows) > 0 {
-		p.origins = append(p.origins, added)
+		p.batch.origins = append(p.batch.origins, added)
 	}
 
 	return nil
@@ -105,18 +105,18 @@ func appendJoined(dst []byte, row db.Row) []byte {
 
 // columnReader gives some columns of a target's rows the form of the source again.
 type columnReader struct {
-	// source has only these columns. target begins with them, and also has those of a step.
+	// source has only these columns. target begins with them, and also has a step's.
 	source, target *db.Table
 	converter      *db.Converter
 }
 
 // newColumnReader also applies the writes before the batch, so that a scan sees them.
 func (p *cascadePlanner) newColumnReader(ctx context.Context, step *cascadeStep, names []string) (*columnReader, error) {
-	if err := p.flushFirst(ctx, p.earlierWrites); err != nil {
+	if err := p.applier.Follower.FlushFirst(ctx, p.batch.earlierWrites); err != nil {
 		return nil, err
 	}
 
-	p.earlierWrites = 0
+	p.batch.earlierWrites = 0
 	existing, err := p.describeTarget(ctx, step.to)
 	if err != nil {
 		return nil, err
@@ -129,13 +129,13 @@ func (p *cascadePlanner) newColumnReader(ctx context.Context, step *cascadeStep,
 
 	others := slices.DeleteFunc(slices.Clone(step.Columns), func(name string) bool { return slices.Contains(names, name) })
 	r.target, err = narrow(existing, slices.Concat(names, others))
-	p.touch(step.to) // a read keeps MySQL from altering the table, too
+	step.to.destination.Touch() // a read keeps MySQL from altering the table, too
 	return r, err
 }
 
-func (f *follower) describeTarget(ctx context.Context, to *destination) (_ *db.Table, err error) {
+func (p *cascadePlanner) describeTarget(ctx context.Context, to *cascadeTable) (_ *db.Table, err error) {
 	if to.describedAt != to.version() {
-		if to.existing, err = f.session.Describe(ctx, to.Name); err != nil {
+		if to.existing, err = p.applier.Session.Describe(ctx, to.destination.TargetName()); err != nil {
 			return nil, err
 		}
 	}

@@ -58,10 +58,10 @@ func (a alphabet) isAmbiguous(folding db.Folding) bool {
 }
 
 // noteTexts takes each row that is written.
-func (d *destination) noteTexts(row db.Row) {
-	for name := range d.alphabets {
-		if i := d.version().Find(name); 0 <= i && i < len(row) {
-			d.alphabets[name] |= alphabetOf(row[i])
+func (t *cascadeTable) noteTexts(row db.Row) {
+	for name := range t.alphabets {
+		if i := t.version().Find(name); 0 <= i && i < len(row) {
+			t.alphabets[name] |= alphabetOf(row[i])
 		}
 	}
 }
@@ -78,13 +78,13 @@ func (p *cascadePlanner) addSpellings(ctx context.Context, step *cascadeStep) er
 		return err
 	}
 
-	search := newSpellingSearch(p.Source.(db.Cascader), step, reader.source, folding)
-	if err := p.session.Scan(ctx, reader.target, nil, nil, reader.translating(func(row db.Row) error { return search.add(ctx, row) })); err != nil {
+	search := newSpellingSearch(p.applier.Source.(db.Cascader), step, reader.source, folding)
+	if err := p.applier.Session.Scan(ctx, reader.target, nil, nil, reader.translating(func(row db.Row) error { return search.add(ctx, row) })); err != nil {
 		return err
 	}
 
 	if step.to.scans++; step.to.scans == manyScans {
-		p.Log.Warn("each cascade scans a table, since the target doesn't compare its texts as the source does", "table", step.to.table.Name.String(), "key", step.Name)
+		p.applier.Log.Warn("each cascade scans a table, since the target doesn't compare its texts as the source does", "table", step.to.stored.Name.String(), "key", step.Name)
 	}
 
 	if step.to.alphabets == nil {
@@ -103,7 +103,7 @@ func (p *cascadePlanner) findAmbiguity(ctx context.Context, step *cascadeStep) (
 	version := step.to.version()
 	for n, i := range step.columns {
 		column := &version.Columns[i]
-		folding := p.Source.(db.Cascader).FoldingOf(column)
+		folding := p.applier.Source.(db.Cascader).FoldingOf(column)
 		if folding == db.FoldsNothing {
 			continue
 		}
@@ -139,7 +139,7 @@ type spellingSearch struct {
 	folding db.Folding
 
 	wanted []db.Row
-	// outlines are those of the wanted rows. lacksOutline means that one has none.
+	// outlines has the outline of each wanted row. lacksOutline means that one has none.
 	outlines     map[string]bool
 	lacksOutline bool
 	// isTaken has the values of the step and of the candidates.

@@ -47,14 +47,14 @@ func (s *Sync) checkChoices(known *state) error {
 
 // saveChoices adds them to the next commit. Both sides got theirs when they were opened, and can't take later ones.
 func (r *run) saveChoices() error {
-	if r.Choices.Or(r.choices) != r.Choices {
+	if r.sync.Choices.Or(r.state.choices) != r.sync.Choices {
 		return fault.Permanent(errors.New("another process has changed the settings of the sync"), "start the sync again")
 	}
 
-	if err := r.checkChoices(r.state); err != nil || r.Choices == r.choices {
+	if err := r.sync.checkChoices(r.state); err != nil || r.sync.Choices == r.state.choices {
 		return err
 	}
 
-	r.choices, r.unsaved[choicesItem] = r.Choices, encode(r.Choices)
+	r.state.choices, r.state.unsaved[choicesItem] = r.sync.Choices, encode(r.sync.Choices)
 	return nil
 }

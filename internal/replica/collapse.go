@@ -21,9 +21,10 @@ type destination struct {
 	set, pass int
 	// incomplete has the values of the keys whose rows must be fetched.
 	incomplete [][]byte
+	// cascaded is nil unless the log lacks cascades that can reach it.
+	cascaded *cascadeTable
 
 	traced
-	cascaded
 	ruled
 }
 

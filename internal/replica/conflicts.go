@@ -51,7 +51,7 @@ func (s *sides) findConflicts(ctx context.Context, session db.Session, tables []
 	return nil
 }
 
-// findIdentical is for a table whose name in the target is that of a table in the source.
+// findIdentical is for a table whose name in the target also names a table in the source.
 func (s *sides) findIdentical() conflict {
 	// A server that took over at the end of a sync has the target's transactions, but no longer gets any.
 	hasTakenOver := slices.ContainsFunc(s.source.neighbors, func(sync *neighbor) bool { return sync.IsFinished && sync.likeness != db.Foreign })

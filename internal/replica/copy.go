@@ -54,15 +54,15 @@ type tableCopy struct {
 
 // prepareCopy takes a snapshot, and creates or resumes the staging tables.
 func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copier, err error) {
-	c := &copier{owner: r, term: r.term, slot: r.Slot, turn: make(chan struct{}, 1), workers: min(max(r.Connections, 1), db.MaxSessions-1)}
-	if limit := r.Target.Traits().Writers; limit > 0 {
+	c := &copier{owner: r, term: r.state.term, slot: r.state.Slot, turn: make(chan struct{}, 1), workers: min(max(r.sync.Connections, 1), db.MaxSessions-1)}
+	if limit := r.sync.Target.Traits().Writers; limit > 0 {
 		c.workers = min(c.workers, limit)
 	}
 
 	tables := make([]*db.Table, min(len(pending), snapshotTables))
 	states := map[db.Name]*tableState{}
 	for i := range tables {
-		tables[i], states[pending[i].From.Name] = pending[i].From, r.tables[pending[i].Name]
+		tables[i], states[pending[i].From.Name] = pending[i].From, r.state.tables[pending[i].Name]
 	}
 
 	if err := r.awaitVisible(ctx); err != nil {
@@ -83,7 +83,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		return nil, err
 	}
 
-	if err := r.addWitness(ctx, r.Slot, r.unsaved); err != nil { // for the view
+	if err := r.sync.addWitness(ctx, r.state.Slot, r.state.unsaved); err != nil { // for the view
 		return nil, err
 	}
 
@@ -109,22 +109,22 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			return nil, err
 		}
 
-		c.add(table, r.staged(table, cmp.Or(resumed, version)))
+		c.add(table, table.staged(cmp.Or(resumed, version)))
 	}
 
-	return c, r.commit(ctx, 0) // a later commit of this witness would replace the newer one of a range
+	return c, r.term.commit(ctx, 0) // a later commit of this witness would replace the newer one of a range
 }
 
 // awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
 // the log, so its snapshot must have them.
 func (r *run) awaitVisible(ctx context.Context) error {
-	now, err := r.Source.Now(ctx)
-	if err != nil || r.Source.HasReached(now, r.Position) {
+	now, err := r.sync.Source.Now(ctx)
+	if err != nil || r.sync.Source.HasReached(now, r.state.Position) {
 		return err
 	}
 
-	r.Log.Info("a copy waits for a transaction that is not visible in the source yet")
-	stream, err := r.Source.Follow(ctx, r.Slot, r.Position)
+	r.sync.Log.Info("a copy waits for a transaction that is not visible in the source yet")
+	stream, err := r.sync.Source.Follow(ctx, r.state.Slot, r.state.Position)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (r *run) awaitVisible(ctx context.Context) error {
 }
 
 func (c *copier) add(table *tableState, staged db.Staged) {
-	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy, rules: c.owner.rules.Bind(staged.From)}
+	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy, rules: c.owner.state.rules.Bind(staged.From)}
 	before := len(c.tasks)
 	for number := range table.copy.Ranges {
 		if _, isDone := table.copy.done[number]; !isDone {
@@ -167,15 +167,15 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 
 	// Forget the earlier copy first, since the target may not undo Stage after a crash.
 	if table.copy != nil {
-		r.removeCopy(table)
+		r.state.removeCopy(table)
 		table.NeedsCopy = true
-		r.saveTable(table)
-		if err := r.commit(ctx, 0); err != nil {
+		r.state.saveTable(table)
+		if err := r.term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}
 
-	fitted, err := r.fitExisting(ctx, table, version)
+	fitted, err := r.alterer.fitExisting(ctx, table, version)
 	if err != nil {
 		return err
 	}
@@ -184,31 +184,31 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 		return fault.Permanent(&ProblemsError{[]db.Problem{*fitted.problem}}, "")
 	}
 
-	staged := r.staged(table, r.withNullDates(version))
+	staged := table.staged(r.alterer.withNullDates(version))
 	staged.Lenders = fitted.lenders
-	if version.Definition != "" && r.rules.Bind(version).IsMasked() { // it doesn't hold for masked values
+	if version.Definition != "" && r.state.rules.Bind(version).IsMasked() { // it doesn't hold for masked values
 		staged.From = new(*staged.From)
 		staged.From.Definition = ""
 	}
 
-	if err := r.session.Stage(ctx, staged); err != nil {
+	if err := r.term.session.Stage(ctx, staged); err != nil {
 		return err
 	}
 
 	table.NeedsCopy, table.copy = false, &copyState{Table: version, View: snapshot.View(), Ranges: ranges, Cascades: cascades, Estimate: version.Rows}
-	r.saveTable(table)
-	r.saveCopy(table)
-	return r.commit(ctx, 0)
+	r.state.saveTable(table)
+	r.state.saveCopy(table)
+	return r.term.commit(ctx, 0)
 }
 
 // rangeRows gives each connection the same number of ranges, so that none copies the end of a table alone.
 func (r *run) rangeRows(table *db.Table) int64 {
-	connections := int64(max(r.Connections, 1))
-	if rounds := table.Rows / defaultRangeRows / connections; rounds > 0 && r.RangeRows == 0 {
+	connections := int64(max(r.sync.Connections, 1))
+	if rounds := table.Rows / defaultRangeRows / connections; rounds > 0 && r.sync.RangeRows == 0 {
 		return table.Rows / (rounds * connections)
 	}
 
-	return cmp.Or(r.RangeRows, defaultRangeRows)
+	return cmp.Or(r.sync.RangeRows, defaultRangeRows)
 }
 
 // findResumable returns the version with which a copy continues, or nil if its loaded ranges can't stay. Changes that both
@@ -219,17 +219,17 @@ func (r *run) findResumable(ctx context.Context, table *tableState, version *db.
 	}
 
 	// The first version tells the source in which files the ranges are. New columns come with the log.
-	if source, ok := r.Source.(db.Surveyor); ok && r.isExtended(table.copy.Table, version) {
+	if source, ok := r.sync.Source.(db.Surveyor); ok && r.sync.isExtended(table.copy.Table, version) {
 		if first := source.Restore(table.copy.Table); first.Spell != nil {
 			version = first
 		}
 	}
 
-	if !r.compare(table.copy.Table, version).IsEmpty() {
+	if !r.sync.compare(table.copy.Table, version).IsEmpty() {
 		return nil, nil
 	}
 
-	staging, err := r.session.Describe(ctx, r.stagingName(table))
+	staging, err := r.term.session.Describe(ctx, table.stagingName())
 	if staging == nil {
 		return nil, err
 	}
@@ -248,7 +248,7 @@ func (r *run) isRetypedByUser(ctx context.Context, table *tableState, staging *d
 		return false, nil
 	}
 
-	existing, err := r.session.Describe(ctx, table.Name)
+	existing, err := r.term.session.Describe(ctx, table.Name)
 	return existing != nil && slices.ContainsFunc(existing.Columns, func(is db.Column) bool {
 		at := staging.Find(is.Name)
 		return at >= 0 && (is.Type != staging.Columns[at].Type || is.Size != staging.Columns[at].Size || is.Scale != staging.Columns[at].Scale)
@@ -261,10 +261,10 @@ func (c *copier) run(ctx context.Context) error {
 	defer c.guard.close()
 
 	var next atomic.Int64
-	group, ctx := panics.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.MaxRate)))
+	group, ctx := panics.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.sync.MaxRate)))
 	for range min(c.workers, len(c.tasks)) {
 		group.Go(func() error {
-			session, err := c.owner.connect(ctx, c.term)
+			session, err := c.owner.sync.store().connect(ctx, c.term)
 			if err != nil {
 				return err
 			}
@@ -285,14 +285,14 @@ func (c *copier) run(ctx context.Context) error {
 
 func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask) error {
 	table := task.table
-	if _, isInterrupted := c.owner.interruptions.Load(table.Name); isInterrupted {
+	if _, isInterrupted := c.owner.findings.interruptions.Load(table.Name); isInterrupted {
 		return nil
 	}
 
 	if task.number >= 0 {
 		rows, err := c.load(ctx, session, task)
 		if errors.Is(err, db.ErrInterrupted) {
-			c.owner.interruptions.Store(table.Name, err)
+			c.owner.findings.interruptions.Store(table.Name, err)
 			return session.Rollback(ctx)
 		} else if err != nil {
 			return err
@@ -303,8 +303,8 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 		}
 
 		hook.At("sync.after-range")
-		if c.owner.OnCommit != nil {
-			c.owner.OnCommit(rows, "")
+		if c.owner.job.OnCommit != nil {
+			c.owner.job.OnCommit(rows, "")
 		}
 	}
 
@@ -321,7 +321,7 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 	}
 
 	table.state.IsLoaded = true
-	return c.owner.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
+	return c.owner.term.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
 }
 
 // maxDeadlocks is how often a range is loaded again before the run fails.
@@ -331,7 +331,7 @@ func (c *copier) load(ctx context.Context, session db.Session, task copyTask) (i
 	table := task.table
 	for deadlocks := 0; ; deadlocks++ {
 		rows := c.snapshot.Rows(table.From, table.state.Ranges[task.number])
-		edited := table.rules.NewEditor(c.owner.Rules.Key).Rows(c.guard.hold(table.From, rows))
+		edited := table.rules.NewEditor(c.owner.sync.Rules.Key).Rows(c.guard.hold(table.From, rows))
 		count, err := session.Load(ctx, table.Staged, c.witnessed(session, edited))
 		if viewed, ok := rows.(db.ViewedRows); ok && err == nil && table.From.NeedsOneSnapshot() && viewed.View() != "" {
 			err = c.adoptView(ctx, session, table, viewed.View())
@@ -353,7 +353,7 @@ func (c *copier) explainFailure(ctx context.Context, table *tableCopy, failure e
 		return failure
 	}
 
-	if isAltered, _ := c.owner.isAlteredSince(ctx, table.From); isAltered {
+	if isAltered, _ := c.owner.sync.isAlteredSince(ctx, table.From); isAltered {
 		return fmt.Errorf("%w: %s", db.ErrInterrupted, alteredDuringCopy)
 	}
 

@@ -30,11 +30,11 @@ func (c *copier) commitRows(ctx context.Context, session db.Session, items map[s
 		return ctx.Err()
 	}
 
-	if err := c.owner.addWitness(ctx, c.slot, items); err != nil {
+	if err := c.owner.sync.addWitness(ctx, c.slot, items); err != nil {
 		return err
 	}
 
-	return c.owner.commitIn(ctx, session, c.term, items)
+	return c.owner.term.commitIn(ctx, session, c.term, items)
 }
 
 // needsWitnessFirst reports whether evidence must be stored before its rows, since the target keeps them without a commit.
@@ -44,7 +44,7 @@ func (s *Sync) needsWitnessFirst() bool {
 }
 
 func (c *copier) witnessed(session db.Session, rows db.Rows) db.Rows {
-	if !c.owner.needsWitnessFirst() {
+	if !c.owner.sync.needsWitnessFirst() {
 		return rows
 	}
 

@@ -10,7 +10,7 @@ import (
 
 // FindSlot returns the name of the sync's slot, which no other sync has. It is "" if the target has no such sync.
 func (s *Sync) FindSlot(ctx context.Context) (slot string, err error) {
-	err = s.withState(ctx, func(_ db.Session, known *state) error {
+	err = s.store().withState(ctx, func(_ db.Session, known *state) error {
 		slot = known.Slot
 		return nil
 	})
@@ -24,7 +24,7 @@ func (s *Sync) FindSlot(ctx context.Context) (slot string, err error) {
 // EndRoute is End for a sync that a route has run last. It returns a fault.KeptError if another route or
 // a command has taken the sync over.
 func (s *Sync) EndRoute(ctx context.Context, routeUID string) error {
-	err := s.withState(ctx, func(_ db.Session, known *state) error {
+	err := s.store().withState(ctx, func(_ db.Session, known *state) error {
 		if known.Route != routeUID {
 			return fault.KeptError("another route or mqbctl sync has run it last")
 		}

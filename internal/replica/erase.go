@@ -63,7 +63,7 @@ func (s *Sync) eraseItems(ctx context.Context) (hadRules bool, err error) {
 	case err != nil:
 		return false, err
 	case term == 0:
-		return false, s.errNoSync()
+		return false, s.store().errNoSync()
 	case items[headItem] != nil:
 		return false, fault.Permanent(errors.New("the sync has just begun again"), "stop it, or delete its route, and run the same command again")
 	}

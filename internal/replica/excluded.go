@@ -123,7 +123,7 @@ func (s *Sync) sampleOnce(ctx context.Context, sampler db.Sampler, table *db.Tab
 
 // RecallExclusions makes the source leave out the columns that the target remembers.
 func (s *Sync) RecallExclusions(ctx context.Context) error {
-	return s.withState(ctx, func(_ db.Session, known *state) error {
+	return s.store().withState(ctx, func(_ db.Session, known *state) error {
 		s.applyExclusions(known.rules)
 		return nil
 	})
@@ -144,7 +144,7 @@ func (s *Sync) WarnOfPatterns(ctx context.Context, placements []db.Placement) {
 // noteExcluded completes the versions that an earlier release has stored.
 func (r *run) noteExcluded(placements []db.Placement) {
 	for _, placement := range placements {
-		table, present := r.tables[placement.Name], placement.From
+		table, present := r.state.tables[placement.Name], placement.From
 		if table == nil || table.Live == nil || len(table.Live.Excluded) > 0 || len(present.Excluded) == 0 {
 			continue
 		}
@@ -152,7 +152,7 @@ func (r *run) noteExcluded(placements []db.Placement) {
 		if table.Live.ID == present.ID && db.HasSameColumns(table.Live, present) {
 			table.Live = new(*table.Live)
 			table.Live.Excluded = present.Excluded
-			r.saveTable(table)
+			r.state.saveTable(table)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func (r *run) noteExcluded(placements []db.Placement) {
 // refuseLeak comes before a new copy of a table. It stops the sync if an excluded column may have got a name that no
 // rule could follow, as when another table replaces its own.
 func (r *run) refuseLeak(table *tableState, version *db.Table) error {
-	return stopFor(r.findLeaks(table.newest(), version))
+	return stopFor(r.sync.findLeaks(table.newest(), version))
 }
 
 // findLeaks returns the columns that may have the values of one that the user still wants to leave out. before may be nil.

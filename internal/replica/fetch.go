@@ -33,11 +33,11 @@ func hashKey(table *db.Table, row db.Row) (hash uint64) {
 
 // mayBeAhead reports whether a staging table may have a later state of either key of a move.
 func (f *follower) mayBeAhead(move write) bool {
-	if f.ahead.keys == nil && len(f.incomplete) == 0 && f.Source.HasReached(f.reached, f.ahead.until) {
-		f.ahead = aheadRows{until: f.Until, keys: map[uint64]bool{}}
+	if f.ahead.keys == nil && len(f.incomplete) == 0 && f.sync.Source.HasReached(f.reached, f.ahead.until) {
+		f.ahead = aheadRows{until: f.state.Until, keys: map[uint64]bool{}}
 	}
 
-	return f.ahead.keys == nil || !f.Source.HasReached(f.reached, f.ahead.until) ||
+	return f.ahead.keys == nil || !f.sync.Source.HasReached(f.reached, f.ahead.until) ||
 		f.ahead.keys[hashKey(move.to.From, move.old)] || f.ahead.keys[hashKey(move.to.From, move.new)]
 }
 
@@ -81,11 +81,11 @@ func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
 	}
 
 	f.incomplete = f.incomplete[:0]
-	if err := f.addWitness(ctx, f.Slot, f.unsaved); err != nil {
+	if err := f.sync.addWitness(ctx, f.state.Slot, f.state.unsaved); err != nil {
 		return err
 	}
 
-	f.Until, err = f.Source.Now(ctx)
+	f.state.Until, err = f.sync.Source.Now(ctx)
 	return err
 }
 
@@ -95,7 +95,7 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 	}
 
 	// A snapshot waits until the changes of the stream are visible. Before that, a lookup would undo them.
-	snapshot, err := f.Source.Snapshot(ctx, []*db.Table{to.From})
+	snapshot, err := f.sync.Source.Snapshot(ctx, []*db.Table{to.From})
 	if err != nil {
 		return err
 	}
@@ -105,11 +105,11 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 	for values := range slices.Chunk(to.incomplete, fetchRows*len(to.From.Key)) {
 		var writes []write
 		found.reset()
-		err := f.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), to.editor.Passing(func(row db.Row) error {
+		err := f.sync.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), to.editor.Passing(func(row db.Row) error {
 			writes = append(writes, write{to: to, op: message.OpUpdate, new: found.keep(row)})
 			return nil
 		}))
-		if err == nil && f.rules.IsActive() { // masked values may have got one of these names
+		if err == nil && f.state.rules.IsActive() { // masked values may have got one of these names
 			err = f.checkUnaltered(ctx, to)
 		}
 
@@ -126,13 +126,13 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 }
 
 func (f *follower) applyFetched(ctx context.Context, writes []write) error {
-	if f.needsWitnessFirst() {
+	if f.sync.needsWitnessFirst() {
 		items := map[string][]byte{}
-		if err := f.addWitness(ctx, f.Slot, items); err != nil {
+		if err := f.sync.addWitness(ctx, f.state.Slot, items); err != nil {
 			return err
 		}
 
-		if err := f.commitIn(ctx, f.session, f.term, items); err != nil {
+		if err := f.term.commitIn(ctx, f.session, f.state.term, items); err != nil {
 			return err
 		}
 	}
@@ -156,17 +156,17 @@ func rowsWithKeys(table *db.Table, values [][]byte) (rows []db.Row) {
 
 // checkUnaltered ends the round unless the source still has the columns of a staging table.
 func (f *follower) checkUnaltered(ctx context.Context, to *destination) error {
-	if f.isSurveyed() {
+	if f.sync.isSurveyed() {
 		if stamp, err := f.survey.stamper.Stamp(ctx); err != nil || stamp == f.survey.stamp && !to.isDropped {
 			return err
 		}
 	}
 
-	isAltered, err := f.isAlteredSince(ctx, to.From)
+	isAltered, err := f.sync.isAlteredSince(ctx, to.From)
 	switch {
 	case !isAltered:
 		return err
-	case f.isSurveyed():
+	case f.sync.isSurveyed():
 		return errReplan // the next round knows the new version from its start
 	}
 

@@ -22,8 +22,8 @@ type fitting struct {
 
 // fitExisting prepares a table that the target may have already for a new copy. If possible, it leaves the table as
 // it is, so that its columns change in the same commit as its rows.
-func (r *run) fitExisting(ctx context.Context, table *tableState, version *db.Table) (fitting, error) {
-	existing, err := r.session.Describe(ctx, table.Name)
+func (a *tableAlterer) fitExisting(ctx context.Context, table *tableState, version *db.Table) (fitting, error) {
+	existing, err := a.Term.session.Describe(ctx, table.Name)
 	if err != nil {
 		return fitting{}, err
 	}
@@ -33,32 +33,32 @@ func (r *run) fitExisting(ctx context.Context, table *tableState, version *db.Ta
 		return fitting{}, nil
 	}
 
-	changes := r.compare(cmp.Or(table.Live, version), version)
+	changes := a.Compare(cmp.Or(table.Live, version), version)
 	if table.Live != nil && !changes.IsEmpty() && !isStale(table) {
 		table.Stale = "it was altered before its copy"
 	}
 
 	table.IsCreated, table.IsRekeyed = table.IsCreated && table.Live != nil, table.IsRekeyed || changes.IsRekeyed
-	misfits := r.findMisfits(table, changes, existing)
+	misfits := a.findMisfits(table, changes, existing)
 	mayStop := !table.IsCreated && (table.IsRekeyed || len(misfits) > 0 || table.Live == nil || checkKey(db.Placement{From: table.Live}, existing) != nil)
-	if r.Target.Traits().AltersInTransaction && !mayStop {
-		return fitting{lenders: r.findLenders(table, changes, existing)}, nil
+	if a.Target.Traits().AltersInTransaction && !mayStop {
+		return fitting{lenders: a.findLenders(table, changes, existing)}, nil
 	}
 
-	if err := r.alterBeforeCopy(ctx, table, changes, misfits); err != nil {
+	if err := a.alterBeforeCopy(ctx, table, changes, misfits); err != nil {
 		return fitting{}, err
 	}
 
-	if existing, err = r.session.Describe(ctx, table.Name); err != nil || existing == nil {
+	if existing, err = a.Term.session.Describe(ctx, table.Name); err != nil || existing == nil {
 		return fitting{}, err
 	}
 
 	changes = db.Diff(cmp.Or(table.Live, version), version)
 	if table.IsCreated {
-		return fitting{lenders: r.findLenders(table, changes, existing)}, nil
+		return fitting{lenders: a.findLenders(table, changes, existing)}, nil
 	}
 
-	problem, err := r.explainMisfits(ctx, table, changes, existing)
+	problem, err := a.explainMisfits(ctx, table, changes, existing)
 	return fitting{problem: problem}, err
 }
 
@@ -75,7 +75,7 @@ func findOrigin(changes *db.Difference, column int, existing *db.Table) *db.Colu
 
 // findMisfits returns the columns that need a new type which can't take their old values. In a table of the user,
 // a column with a type of the user's choice stays as it is, and each value is checked.
-func (r *run) findMisfits(table *tableState, changes *db.Difference, existing *db.Table) []int {
+func (a *tableAlterer) findMisfits(table *tableState, changes *db.Difference, existing *db.Table) []int {
 	return slices.DeleteFunc(slices.Clone(changes.Retyped), func(i int) bool {
 		column := findOrigin(changes, i, existing)
 		if column == nil || changes.IsWidened(i) {
@@ -84,11 +84,11 @@ func (r *run) findMisfits(table *tableState, changes *db.Difference, existing *d
 
 		// Stage adds the labels that an enum of PostgreSQL lacks.
 		isSameEnum := existing.System == message.SystemPostgres && column.Native == changes.After.Columns[i].Native && len(db.LabelsOf(&column.Column)) > 0
-		return !table.IsCreated && (isSameEnum || r.session.Holds(changes.After, i, column) || !r.session.Holds(changes.Before, changes.Origins[i], column))
+		return !table.IsCreated && (isSameEnum || a.Term.session.Holds(changes.After, i, column) || !a.Term.session.Holds(changes.Before, changes.Origins[i], column))
 	})
 }
 
-func (r *run) findLenders(table *tableState, changes *db.Difference, existing *db.Table) []string {
+func (a *tableAlterer) findLenders(table *tableState, changes *db.Difference, existing *db.Table) []string {
 	lenders := make([]string, len(changes.After.Columns))
 	for i := range lenders {
 		column, name := findOrigin(changes, i, existing), changes.After.Columns[i].Name
@@ -96,7 +96,7 @@ func (r *run) findLenders(table *tableState, changes *db.Difference, existing *d
 		switch {
 		case column == nil && !table.IsCreated && changes.Before.Find(name) < 0 && !slices.Contains(table.Kept, name):
 			lenders[i] = name // the user may have added it already
-		case column == nil, isRetyped && r.session.Holds(changes.Before, changes.Origins[i], column):
+		case column == nil, isRetyped && a.Term.session.Holds(changes.Before, changes.Origins[i], column):
 		case !table.IsCreated:
 			lenders[i] = column.Name
 		case table.IsUnsure, isRetyped && !changes.IsWidened(i):
@@ -111,8 +111,8 @@ func (r *run) findLenders(table *tableState, changes *db.Difference, existing *d
 }
 
 // alterBeforeCopy commits all changes of a table except its misfits and its key.
-func (r *run) alterBeforeCopy(ctx context.Context, table *tableState, changes *db.Difference, misfits []int) error {
-	if _, err := r.alterTable(ctx, table, table.Name, changes); err != nil {
+func (a *tableAlterer) alterBeforeCopy(ctx context.Context, table *tableState, changes *db.Difference, misfits []int) error {
+	if _, err := a.alterTable(ctx, table, table.Name, changes); err != nil {
 		return err
 	}
 
@@ -125,20 +125,20 @@ func (r *run) alterBeforeCopy(ctx context.Context, table *tableState, changes *d
 		}
 	}
 
-	r.saveTable(table)
-	return r.commit(ctx, 0)
+	a.Term.state.saveTable(table)
+	return a.Term.commit(ctx, 0)
 }
 
 // explainMisfits returns the statements that a table of the user needs, or nil.
-func (r *run) explainMisfits(ctx context.Context, table *tableState, changes *db.Difference, existing *db.Table) (*db.Problem, error) {
+func (a *tableAlterer) explainMisfits(ctx context.Context, table *tableState, changes *db.Difference, existing *db.Table) (*db.Problem, error) {
 	placement := db.Placement{From: changes.After, Name: table.Name}
-	rebuilder, ok := r.session.(db.Rebuilder)
+	rebuilder, ok := a.Term.session.(db.Rebuilder)
 	if !ok || table.Live == nil {
 		return checkKey(placement, existing), nil
 	}
 
 	var causes []string
-	misfits := r.findMisfits(table, changes, existing)
+	misfits := a.findMisfits(table, changes, existing)
 	for _, i := range misfits {
 		causes = append(causes, changes.DescribeRetyped(i))
 	}
@@ -172,7 +172,7 @@ func (r *run) checkUsersTables(ctx context.Context, placements []db.Placement) e
 	var problems []db.Problem
 	for _, isPending := range []bool{true, false} {
 		for _, placement := range placements {
-			table := r.tables[placement.Name]
+			table := r.state.tables[placement.Name]
 			if table == nil || table.IsCreated || table.Live == nil || table.NeedsCopy != isPending {
 				continue
 			}
@@ -195,7 +195,7 @@ func (r *run) checkUsersTables(ctx context.Context, placements []db.Placement) e
 				return err
 			}
 
-			fitted, err := r.fitExisting(ctx, table, placement.From)
+			fitted, err := r.alterer.fitExisting(ctx, table, placement.From)
 			if err != nil {
 				return err
 			}

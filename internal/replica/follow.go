@@ -25,7 +25,16 @@ var errDrained = errors.New("the target has caught up")
 
 // follower applies one stream.
 type follower struct {
-	*run
+	sync *Sync
+	run  *run
+	// These are the run's. None is replaced during a round.
+	state    *state
+	term     *tenure
+	session  db.Session
+	alterer  *tableAlterer
+	audit    *Audit
+	findings *findings
+
 	inbox *inbox
 	// copied is closed when the copy in the background ends. It is nil without one.
 	copied <-chan struct{}
@@ -59,9 +68,7 @@ type follower struct {
 	plainKeys  map[maskedKey][]byte
 	lastRename db.Position
 
-	// edges has the cascades that the log lacks, by their parents.
-	edges     map[db.Name][]*edge
-	cascading cascadeBatch
+	cascades *cascadeApplier
 }
 
 // followed is a table with its destinations. Each may be nil.
@@ -77,15 +84,17 @@ type followed struct {
 
 // follow applies changes until the tables change, or until copied is closed. It returns nil only if the run drains.
 func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
-	f := &follower{run: r, copied: copied, byID: map[string]*followed{}, isJoining: copied == nil && r.Until != "", reached: r.Position}
-	f.plainKeys = map[maskedKey][]byte{}
+	f := &follower{
+		sync: r.sync, run: r, state: r.state, term: r.term, session: r.term.session, alterer: r.alterer, audit: &r.audit, findings: r.findings,
+		copied: copied, byID: map[string]*followed{}, plainKeys: map[maskedKey][]byte{}, isJoining: copied == nil && r.state.Until != "", reached: r.state.Position,
+	}
 	if f.isJoining {
-		f.reached, f.waits = r.Rewind, r.has(isAwaited)
-		f.ahead.until = r.Until
+		f.reached, f.waits = r.state.Rewind, r.state.has(isAwaited)
+		f.ahead.until = r.state.Until
 	}
 
 	group, streaming := panics.WithContext(ctx)
-	stream, err := r.Source.Follow(streaming, r.Slot, f.reached)
+	stream, err := r.sync.Source.Follow(streaming, r.state.Slot, f.reached)
 	if err != nil {
 		return err
 	}
@@ -94,8 +103,8 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	f.inbox = newInbox(stream)
 
 	// Other targets can't alter a table that the open transaction has written, so they hold nothing back.
-	if r.Target.Traits().AltersInTransaction {
-		f.inbox.awaitsColumns, f.survey.mark = true, r.GoneAt
+	if r.sync.Target.Traits().AltersInTransaction {
+		f.inbox.awaitsColumns, f.survey.mark = true, r.state.GoneAt
 	}
 
 	f.addTables()
@@ -113,11 +122,11 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 }
 
 func (f *follower) addTables() {
-	if f.reached != f.Position {
-		f.inbox.applied = db.View(f.Position)
+	if f.reached != f.state.Position {
+		f.inbox.applied = db.View(f.state.Position)
 	}
 
-	for _, table := range f.tables {
+	for _, table := range f.state.tables {
 		entry := &followed{tableState: table}
 		if table.isFollowed() {
 			entry.live = &destination{Placement: db.Placement{Name: table.Name}, table: entry}
@@ -125,13 +134,13 @@ func (f *follower) addTables() {
 			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
 		}
 
-		if table.IsGone && !f.isSurveyed() && f.byID[table.Live.ID] == nil { // the log tells when its name returns
+		if table.IsGone && !f.sync.isSurveyed() && f.byID[table.Live.ID] == nil { // the log tells when its name returns
 			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
 		}
 
 		if f.isJoining && table.copy != nil {
 			version := table.copy.Table
-			entry.staging = &destination{Placement: db.Placement{Name: f.stagingName(table)}, table: entry, isStaging: true}
+			entry.staging = &destination{Placement: db.Placement{Name: table.stagingName()}, table: entry, isStaging: true}
 			f.destinations = append(f.destinations, entry.staging)
 			f.byID[version.ID], f.inbox.versions[version.ID], f.inbox.copied[version.ID] = entry, version, table.copy.View
 		}
@@ -166,7 +175,7 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 			select {
 			case <-pace.C:
 			case <-f.inbox.full:
-			case <-f.DrainsAfter: // applications are waiting
+			case <-f.run.job.DrainsAfter: // applications are waiting
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -206,7 +215,7 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 		}
 
 		done, f.isInside = end.changes, false
-		if reached := db.Position(end.position); f.Source.HasReached(reached, f.reached) {
+		if reached := db.Position(end.position); f.sync.Source.HasReached(reached, f.reached) {
 			f.reached, f.evidence = reached, db.Evidence(end.evidence)
 		}
 
@@ -248,8 +257,8 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 		return nil
 	}
 
-	isJoined := f.isJoining && f.Source.HasReached(f.reached, f.Until) && f.Source.HasReached(f.reached, f.Position)
-	isObserved := f.observed != nil && !f.isJoining && f.Source.HasReached(f.reached, f.observed.mark)
+	isJoined := f.isJoining && f.sync.Source.HasReached(f.reached, f.state.Until) && f.sync.Source.HasReached(f.reached, f.state.Position)
+	isObserved := f.observed != nil && !f.isJoining && f.sync.Source.HasReached(f.reached, f.observed.mark)
 	if isJoined || isObserved {
 		if err := f.checkSurvey(ctx, f.surveyCatalog); err != nil {
 			return err
@@ -269,12 +278,12 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 		return nil
 	}
 
-	stored := f.Position
+	stored := f.state.Position
 	if f.isJoining {
-		stored = f.Rewind
+		stored = f.state.Rewind
 	}
 
-	if len(f.touched) > 0 || len(f.unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= idlePace) {
+	if len(f.touched) > 0 || len(f.state.unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= idlePace) {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
@@ -289,23 +298,23 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 
 func (f *follower) commitReached(ctx context.Context) error {
 	if f.isJoining {
-		f.Rewind = f.reached
+		f.state.Rewind = f.reached
 	}
 
 	// The sync's own work moves the log of a surveyed source, so only rows count there.
-	if !f.Source.HasReached(f.Position, f.reached) && (f.rows > 0 || !f.isSurveyed()) {
-		f.noteProgress()
+	if !f.sync.Source.HasReached(f.state.Position, f.reached) && (f.rows > 0 || !f.sync.isSurveyed()) {
+		f.findings.noteProgress()
 	}
 
-	if f.Source.HasReached(f.reached, f.Position) {
-		f.Position, f.Evidence = f.reached, cmp.Or(f.evidence, f.Evidence)
+	if f.sync.Source.HasReached(f.reached, f.state.Position) {
+		f.state.Position, f.state.Evidence = f.reached, cmp.Or(f.evidence, f.state.Evidence)
 	}
 
-	if f.GoneAt != "" && f.Source.HasReached(f.Position, f.GoneAt) {
-		f.GoneAt = ""
+	if f.state.GoneAt != "" && f.sync.Source.HasReached(f.state.Position, f.state.GoneAt) {
+		f.state.GoneAt = ""
 	}
 
-	if err := f.commit(ctx, f.rows); err != nil {
+	if err := f.term.commit(ctx, f.rows); err != nil {
 		return err
 	}
 
@@ -314,14 +323,14 @@ func (f *follower) commitReached(ctx context.Context) error {
 	}
 
 	if f.rows > 0 && !f.isJoining {
-		f.lastRefusal = ""
+		f.findings.lastRefusal = ""
 	}
 
 	f.rows, f.touched, f.lastCommit = 0, f.touched[:0], time.Now()
-	if f.Rewind != "" {
-		f.inbox.stream.Confirm(f.Rewind)
+	if f.state.Rewind != "" {
+		f.inbox.stream.Confirm(f.state.Rewind)
 	} else {
-		f.inbox.stream.Confirm(f.Position)
+		f.inbox.stream.Confirm(f.state.Position)
 	}
 
 	return nil

@@ -10,15 +10,31 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
+// Schema gives the target the whole schema of the source: some of it before the copy, and the rest at the end.
+type Schema struct {
+	Source db.Source
+	Store  store
+	Sides  sidesChecker
+	// Placements returns the selected tables as they are now.
+	Placements func(context.Context) ([]db.Placement, error)
+	// PairFinisher hands the source over to a target of another system. It may be nil.
+	PairFinisher db.Finisher
+
+	Choices db.Choices
+	Schemas map[string]string
+	Rules   rules.Settings
+}
+
 // handover describes the sync as it is now, and finds the Finisher of its systems.
-func (s *Sync) handover(ctx context.Context, session db.Session, known *state) (db.Finisher, db.Handover, error) {
+func (s *Schema) handover(ctx context.Context, session db.Session, known *state) (db.Finisher, db.Handover, error) {
 	if known.rules.HasFilters() {
 		return nil, db.Handover{}, s.errHasFilters()
 	}
 
-	s.applyExclusions(known.rules)
+	s.Store.applyExclusions(known.rules)
 	placements, err := s.Placements(ctx)
 	if err != nil {
 		return nil, db.Handover{}, err
@@ -52,7 +68,7 @@ func (s *Sync) handover(ctx context.Context, session db.Session, known *state) (
 	return finisher, handover, err
 }
 
-func (s *Sync) findFinisher(placements []db.Placement) (db.Finisher, error) {
+func (s *Schema) findFinisher(placements []db.Placement) (db.Finisher, error) {
 	if s.PairFinisher != nil {
 		return s.PairFinisher, nil
 	}
@@ -61,16 +77,16 @@ func (s *Sync) findFinisher(placements []db.Placement) (db.Finisher, error) {
 		return finisher, nil
 	}
 
-	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB, or from MySQL into PostgreSQL"), "run the sync with --drain, and verify it; then "+remedy.SyncInTheWay(s.Advice))
+	return nil, fault.Permanent(errors.New("a sync can only be finished within PostgreSQL, MySQL or MongoDB, or from MySQL into PostgreSQL"), "run the sync with --drain, and verify it; then "+remedy.SyncInTheWay(s.Store.Advice))
 }
 
-func (s *Sync) isWithinSystem(placements []db.Placement) bool {
-	return len(placements) == 0 || placements[0].From.System == s.Target.Traits().System
+func (s *Schema) isWithinSystem(placements []db.Placement) bool {
+	return len(placements) == 0 || placements[0].From.System == s.Store.Target.Traits().System
 }
 
 // FinishingSteps returns the statements that make the target ready for applications.
-func (s *Sync) FinishingSteps(ctx context.Context) (statements []string, err error) {
-	err = s.withState(ctx, func(session db.Session, known *state) error {
+func (s *Schema) FinishingSteps(ctx context.Context) (statements []string, err error) {
+	err = s.Store.withState(ctx, func(session db.Session, known *state) error {
 		finisher, handover, err := s.handover(ctx, session, known)
 		if err != nil {
 			return err
@@ -100,8 +116,8 @@ func planSteps(ctx context.Context, session db.Session, finisher db.Finisher, ha
 }
 
 // CompareSchemas returns all differences between the schemas. It changes nothing, and doesn't disturb a running sync.
-func (s *Sync) CompareSchemas(ctx context.Context) (mismatches []db.Mismatch, err error) {
-	err = s.withState(ctx, func(session db.Session, known *state) error {
+func (s *Schema) CompareSchemas(ctx context.Context) (mismatches []db.Mismatch, err error) {
+	err = s.Store.withState(ctx, func(session db.Session, known *state) error {
 		mismatches, err = s.compareSchemas(ctx, session, known)
 		if known.IsFinished {
 			unplan(mismatches)
@@ -112,7 +128,7 @@ func (s *Sync) CompareSchemas(ctx context.Context) (mismatches []db.Mismatch, er
 	return mismatches, err
 }
 
-func (s *Sync) compareSchemas(ctx context.Context, session db.Session, known *state) ([]db.Mismatch, error) {
+func (s *Schema) compareSchemas(ctx context.Context, session db.Session, known *state) ([]db.Mismatch, error) {
 	finisher, handover, err := s.handover(ctx, session, known)
 	if err != nil {
 		return nil, err
@@ -134,62 +150,62 @@ func Unplanned(mismatches []db.Mismatch) []db.Mismatch {
 }
 
 // runEarlySteps runs the steps after which the sync can still follow, and returns the others.
-func (r *run) runEarlySteps(ctx context.Context, finisher db.Finisher, handover db.Handover, onStep func(string)) (final []db.Step, err error) {
-	early, final, err := planSteps(ctx, r.session, finisher, handover)
+func runEarlySteps(ctx context.Context, session db.Session, finisher db.Finisher, handover db.Handover, onStep func(string)) (final []db.Step, err error) {
+	early, final, err := planSteps(ctx, session, finisher, handover)
 	if err != nil {
 		return nil, err
 	}
 
-	return final, runSteps(ctx, r.session, early, onStep)
+	return final, runSteps(ctx, session, early, onStep)
 }
 
 // runAllSteps makes the target ready for applications, and returns how the schemas still differ. Unless the sync ends,
 // its next run undoes the final steps.
-func (r *run) runAllSteps(ctx context.Context, onStep func(string)) ([]db.Mismatch, error) {
-	finisher, handover, err := r.handover(ctx, r.session, r.state)
+func (s *Schema) runAllSteps(ctx context.Context, term *tenure, onStep func(string)) ([]db.Mismatch, error) {
+	finisher, handover, err := s.handover(ctx, term.session, term.state)
 	if err != nil {
 		return nil, err
 	}
 
-	final, err := r.runEarlySteps(ctx, finisher, handover, onStep)
+	final, err := runEarlySteps(ctx, term.session, finisher, handover, onStep)
 	if err != nil {
 		return nil, err
 	}
 
 	for _, step := range final {
 		if step.Undo != "" {
-			r.undo = append(r.undo, step.Undo)
+			term.state.undo = append(term.state.undo, step.Undo)
 		}
 	}
 
-	r.unsaved[undoItem] = encode(r.undo)
-	if err := r.commit(ctx, 0); err != nil {
+	term.state.unsaved[undoItem] = encode(term.state.undo)
+	if err := term.commit(ctx, 0); err != nil {
 		return nil, err
 	}
 
-	if err := runSteps(ctx, r.session, final, onStep); err != nil {
+	if err := runSteps(ctx, term.session, final, onStep); err != nil {
 		return nil, err
 	}
 
-	mismatches, err := finisher.CompareSchemas(ctx, r.session, handover)
+	mismatches, err := finisher.CompareSchemas(ctx, term.session, handover)
 	unplan(mismatches)
 	return mismatches, err
 }
 
 // undoFinalSteps lets the sync follow again after a handover that didn't end. Otherwise triggers would fire on its rows.
-func (r *run) undoFinalSteps(ctx context.Context) error {
-	if len(r.undo) == 0 {
+func undoFinalSteps(ctx context.Context, term *tenure) error {
+	if len(term.state.undo) == 0 {
 		return nil
 	}
 
-	for _, statement := range slices.Backward(r.undo) {
-		if err := r.session.(db.Executor).Execute(ctx, statement); err != nil {
+	for _, statement := range slices.Backward(term.state.undo) {
+		if err := term.session.(db.Executor).Execute(ctx, statement); err != nil {
 			return fmt.Errorf("undo a step of an interrupted finish: %w", err)
 		}
 	}
 
-	r.undo, r.unsaved[undoItem], r.IsChecked = nil, nil, false
-	return r.commit(ctx, 0)
+	term.state.undo, term.state.unsaved[undoItem] = nil, nil
+	return term.commit(ctx, 0)
 }
 
 func runSteps(ctx context.Context, session db.Session, steps []db.Step, onStep func(string)) (err error) {

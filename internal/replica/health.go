@@ -34,7 +34,7 @@ type Health struct {
 // Health disturbs no running sync. Its error is about the target.
 func (s *Sync) Health(ctx context.Context) (health Health, err error) {
 	health.LagBytes = -1
-	err = s.withState(ctx, func(session db.Session, known *state) (err error) {
+	err = s.store().withState(ctx, func(session db.Session, known *state) (err error) {
 		if known.IsFinished {
 			health.IsRunning = new(false)
 			return nil
@@ -44,7 +44,7 @@ func (s *Sync) Health(ctx context.Context) (health Health, err error) {
 		defer cancel()
 
 		log, obstacle := s.inspectLog(asking, session, known)
-		health.Behind, health.Obstacle, health.StartsOver = log.Behind, obstacle, known.nextIntent() == toStartOver
+		health.Behind, health.Obstacle, health.StartsOver = log.Behind, obstacle, nextIntent(known) == toStartOver
 		if measurer, ok := s.Source.(db.Measurer); ok && obstacle == nil && known.Position != "" {
 			var now db.Position
 			if now, health.Obstacle = s.Source.Now(asking); health.Obstacle == nil {
@@ -61,7 +61,7 @@ func (s *Sync) Health(ctx context.Context) (health Health, err error) {
 
 // CheckLog returns an error if the sync has begun, and the source no longer has the changes that it needs.
 func (s *Sync) CheckLog(ctx context.Context) error {
-	err := s.withState(ctx, func(session db.Session, known *state) error {
+	err := s.store().withState(ctx, func(session db.Session, known *state) error {
 		_, err := s.inspectLog(ctx, session, known)
 		return err
 	})
@@ -73,9 +73,9 @@ func (s *Sync) CheckLog(ctx context.Context) error {
 }
 
 func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state) (log db.LogState, err error) {
-	_, err = s.recognizeSource(ctx, known, known.nextIntent())
+	_, err = s.sides().recognizeSource(ctx, known, nextIntent(known))
 	inspector, ok := s.Source.(db.Inspector)
-	if err != nil || !ok || known.Position == "" || known.nextIntent() == toStartOver {
+	if err != nil || !ok || known.Position == "" || nextIntent(known) == toStartOver {
 		return log, err
 	}
 
@@ -119,7 +119,7 @@ func findRun(ctx context.Context, session db.Session, known *state, log db.LogSt
 
 	hasCopied := later.has(func(table *tableState) bool {
 		before := known.tables[table.Name]
-		return before == nil || before.status().Copied != table.status().Copied
+		return before == nil || statusOf(before).Copied != statusOf(table).Copied
 	})
 	if hasCopied || later.Position != known.Position {
 		return new(true), nil

@@ -23,38 +23,38 @@ func (s *state) delivered() db.Delivered {
 
 // commitProven commits the head if the source still has all that the target has got.
 func (r *run) commitProven(ctx context.Context) error {
-	if prover, ok := r.Source.(db.Prover); ok && r.Position != "" {
-		position, evidence, err := prover.Prove(ctx, r.Slot, r.delivered())
+	if prover, ok := r.sync.Source.(db.Prover); ok && r.state.Position != "" {
+		position, evidence, err := prover.Prove(ctx, r.state.Slot, r.state.delivered())
 		if err != nil {
 			return err
 		}
 
-		if position != r.Position {
+		if position != r.state.Position {
 			r.moveBack(position)
 		}
 
-		r.Evidence = evidence
+		r.state.Evidence = evidence
 	}
 
-	r.Gap = ""
-	return r.commit(ctx, 0)
+	r.state.Gap = ""
+	return r.term.commit(ctx, 0)
 }
 
 // moveBack forgets the places in a part of the log that the source has lost, and that had no changes.
 func (r *run) moveBack(position db.Position) {
-	r.Position, r.Until, r.GoneAt = position, "", ""
-	if r.Rewind != "" && r.Source.HasReached(r.Rewind, position) {
-		r.Rewind = position
+	r.state.Position, r.state.Until, r.state.GoneAt = position, "", ""
+	if r.state.Rewind != "" && r.sync.Source.HasReached(r.state.Rewind, position) {
+		r.state.Rewind = position
 	}
 }
 
 // storeGap tells the commands that read the state why the run has stopped.
 func (r *run) storeGap(ctx context.Context, gap error) {
-	if r.session == nil || r.reload(ctx) != nil {
+	if r.term == nil || r.term.session == nil || r.term.reload(ctx) != nil {
 		return
 	}
 
 	// The reset that closes the gap is noticed only if the head knows the route.
-	r.Gap, r.Route, r.Series = gap.Error(), r.Owner.ID, r.Owner.Series
-	_ = r.commitIn(ctx, r.session, r.term, map[string][]byte{headItem: encode(r.head)}) // the next run finds the gap again
+	r.state.Gap, r.state.Route, r.state.Series = gap.Error(), r.job.Owner.ID, r.job.Owner.Series
+	_ = r.term.commitIn(ctx, r.term.session, r.state.term, map[string][]byte{headItem: encode(r.state.head)}) // the next run finds the gap again
 }

@@ -28,13 +28,13 @@ func watchPause(took time.Duration) time.Duration { return max(watchPace, min(20
 
 // watch looks for what the log doesn't tell: new tables, and tables that were altered but not written since.
 func (r *run) watch(ctx context.Context, observations chan<- *observation) error {
-	session, err := r.Target.Connect(ctx, 0)
+	session, err := r.sync.Target.Connect(ctx, 0)
 	if err != nil {
 		return err
 	}
 	defer session.Close()
 
-	for drains, drainsAfter := r.Drains, r.DrainsAfter; ; {
+	for drains, drainsAfter := r.job.Drains, r.job.DrainsAfter; ; {
 		seen := &observation{began: time.Now(), endsDrain: drains}
 		asked, err := loadState(ctx, session, requestItem)
 		if err != nil {
@@ -42,14 +42,14 @@ func (r *run) watch(ctx context.Context, observations chan<- *observation) error
 		}
 
 		seen.request = asked.request.ID
-		if !r.isSurveyed() {
-			if seen.tables, err = r.Source.Tables(ctx); err != nil {
+		if !r.sync.isSurveyed() {
+			if seen.tables, err = r.sync.Source.Tables(ctx); err != nil {
 				return err
 			}
 		}
 
 		took := time.Since(seen.began)
-		if seen.mark, err = r.Source.Now(ctx); err != nil {
+		if seen.mark, err = r.sync.Source.Now(ctx); err != nil {
 			return err
 		}
 
@@ -70,21 +70,21 @@ func (r *run) watch(ctx context.Context, observations chan<- *observation) error
 // reconcile compares the tables with an observation that the stream has passed. Everything is committed.
 func (f *follower) reconcile(ctx context.Context) error {
 	seen := f.observed
-	if f.observed = nil; f.isSurveyed() {
+	if f.observed = nil; f.sync.isSurveyed() {
 		seen.tables = f.survey.tables
 	}
 
-	isComplete, needsPlan := true, seen.request != f.Request && seen.request != f.request.ID
+	isComplete, needsPlan := true, seen.request != f.state.Request && seen.request != f.state.request.ID
 	isPresent := make(map[*tableState]bool, len(seen.tables))
 	for _, version := range seen.tables {
-		table, namesake := f.byID[version.ID], f.tables[f.place(version, f.defaultSchema)]
+		table, namesake := f.byID[version.ID], f.state.tables[f.run.place(version)]
 		switch {
 		case table == nil && namesake != nil && namesake.isFollowed():
-			f.staleTables[namesake.Live.ID] = replacedTable
+			f.findings.staleTables[namesake.Live.ID] = replacedTable
 			return errReplan
 		case table == nil || table.IsGone:
-			needsPlan = needsPlan || !f.isRefused(f.place(version, f.defaultSchema))
-		case table.mayBeNewer(version, seen.began) && !f.isSurveyed() || table.copy != nil:
+			needsPlan = needsPlan || !f.state.isRefused(f.run.place(version))
+		case table.mayBeNewer(version, seen.began) && !f.sync.isSurveyed() || table.copy != nil:
 			isPresent[table.tableState], isComplete = true, false
 		default:
 			isPresent[table.tableState] = true
@@ -96,12 +96,12 @@ func (f *follower) reconcile(ctx context.Context) error {
 
 	for _, table := range f.byID {
 		if !isPresent[table.tableState] && table.copy == nil && !table.NeedsCopy && !table.IsGone {
-			f.markGone(table.tableState)
+			f.run.markGone(table.tableState)
 			table.live, needsPlan = nil, true
 		}
 	}
 
-	if len(f.unsaved) > 0 {
+	if len(f.state.unsaved) > 0 {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
@@ -109,17 +109,17 @@ func (f *follower) reconcile(ctx context.Context) error {
 
 	f.audit.noteObserved(seen.began)
 	if !needsPlan {
-		f.noteProgress()
+		f.findings.noteProgress()
 	}
 
-	switch drained := f.drainResult(); {
+	switch drained := f.run.drainResult(); {
 	case f.copied != nil: // the plan follows the copy
 	case needsPlan:
 		return errReplan
 	case seen.endsDrain && isComplete && drained != nil:
 		f.isDrained = true
 		return drained
-	case len(f.refused) > 0 && time.Since(f.plannedAt) > f.recheckPace:
+	case len(f.state.refused) > 0 && time.Since(f.run.plannedAt) > f.run.recheckPace:
 		return errReplan
 	}
 
@@ -134,7 +134,7 @@ func (t *followed) mayBeNewer(observed *db.Table, began time.Time) bool {
 // adoptObserved is adopt for a version without rows. The stream's own version stays valid until it brings another,
 // which it doesn't for a new label of an enum.
 func (f *follower) adoptObserved(ctx context.Context, table *followed, version *db.Table) error {
-	if table.live == nil || f.isSurveyed() {
+	if table.live == nil || f.sync.isSurveyed() {
 		return nil
 	}
 
@@ -150,7 +150,7 @@ func (f *follower) adoptObserved(ctx context.Context, table *followed, version *
 // noticeReturn ends the round if the source has a table again that was gone. Readers still see its old rows, so
 // the other tables must not get ahead of it.
 func (f *follower) noticeReturn(ctx context.Context, table *followed) error {
-	placements, err := f.Placements(ctx)
+	placements, err := f.sync.Placements(ctx)
 	if err == nil && slices.ContainsFunc(placements, func(placement db.Placement) bool { return placement.Name == table.Name }) {
 		return errReplan
 	}

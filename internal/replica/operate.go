@@ -12,9 +12,6 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
-// ErrNoSync means that the target knows no sync with this name.
-var ErrNoSync = errors.New("the target has no sync with this name")
-
 // Phase says how far a table is.
 type Phase string
 
@@ -64,6 +61,9 @@ type TableStatus struct {
 	HasCascades bool `json:"-"`
 }
 
+// IsFollowed reports whether the table is published and gets changes, with no new copy under way.
+func (t TableStatus) IsFollowed() bool { return t.Phase == PhaseFollowing || t.Phase == PhasePartial }
+
 // ReadStatus reads the status through a session of the target.
 func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
 	known, err := loadState(ctx, session)
@@ -77,7 +77,7 @@ func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
 	}
 
 	for _, table := range known.sorted(func(*tableState) bool { return true }) {
-		status.Tables = append(status.Tables, known.auditedStatus(table))
+		status.Tables = append(status.Tables, auditedStatus(known, table))
 	}
 
 	for _, table := range known.refused {
@@ -115,7 +115,17 @@ func ReadPosition(ctx context.Context, session db.Session) (db.Position, error) 
 	return known.Position, nil
 }
 
-func (t *tableState) status() TableStatus {
+// auditedStatus is the status of a table with its AuditResult.
+func auditedStatus(known *state, table *tableState) TableStatus {
+	status := statusOf(table)
+	if table.Live != nil && !table.IsGone {
+		status.Audit = known.audits[table.auditItem()]
+	}
+
+	return status
+}
+
+func statusOf(t *tableState) TableStatus {
 	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale, Unlogged: t.Unlogged, HasCascades: len(t.Cascades) > 0}
 	switch {
 	case t.IsGone:
@@ -142,34 +152,10 @@ func (t *tableState) status() TableStatus {
 	return status
 }
 
-// withState calls a function with the state of a sync that exists.
-func (s *Sync) withState(ctx context.Context, use func(db.Session, *state) error) error {
-	session, err := s.Target.Connect(ctx, 0)
-	if err != nil {
-		return err
-	}
-	defer session.Close()
-
-	known, err := loadState(ctx, session)
-	if err != nil {
-		return err
-	}
-
-	if known.Slot == "" {
-		return s.errNoSync()
-	}
-
-	return use(session, known)
-}
-
-func (s *Sync) errNoSync() error {
-	return fault.Permanent(fmt.Errorf("%w: %s", ErrNoSync, s.Name), "check both URLs, their order, and --name")
-}
-
 // Recopy asks the present or the next run to copy the tables that match some patterns again. Without
 // patterns, it asks for all tables and a new start in the log, which closes a gap.
 func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
-	return s.withState(ctx, func(session db.Session, known *state) error {
+	return s.store().withState(ctx, func(session db.Session, known *state) error {
 		if err := s.checkRecopy(ctx, session, known, len(patterns) == 0); err != nil {
 			return err
 		}
@@ -191,10 +177,10 @@ func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
 
 func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state, startsOver bool) error {
 	if known.IsFinished {
-		return s.errAlreadyFinished()
+		return s.store().errAlreadyFinished()
 	}
 
-	purpose := known.nextIntent()
+	purpose := nextIntent(known)
 	if startsOver {
 		purpose = toStartOver
 	}
@@ -209,8 +195,27 @@ func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state
 	tables = slices.DeleteFunc(tables, func(table db.Placement) bool {
 		return known.tables[table.Name] == nil || known.tables[table.Name].IsGone
 	})
-	_, err = s.requireSides(ctx, session, known, tables, purpose)
+	_, err = s.sides().requireSides(ctx, session, known, tables, purpose)
 	return err
+}
+
+// CheckRepair returns an error unless the rows of some tables may be made equal to the source's.
+func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.Placement) error {
+	known, err := loadState(ctx, session)
+	if err != nil {
+		return err
+	}
+
+	found, err := s.sides().requireSides(ctx, session, known, tables, toRepair)
+	if err != nil {
+		return err
+	}
+
+	for _, warning := range slices.Concat(found.source.unread, found.target.unread) {
+		s.Log.Warn(warning.What, "fix", warning.Fix)
+	}
+
+	return s.sides().proveRelated(ctx, found)
 }
 
 // End ends a sync for good, and lets the source delete its log. The target keeps its tables. With isFinished,
@@ -221,64 +226,79 @@ func (s *Sync) End(ctx context.Context, isFinished bool) error { return s.end(ct
 func (s *Sync) Forget(ctx context.Context) error { return s.end(ctx, false, false) }
 
 func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
-	return s.withState(ctx, func(session db.Session, known *state) error {
+	return s.store().withState(ctx, func(session db.Session, known *state) error {
 		return s.endKnown(ctx, session, known, isFinished, hasSource)
 	})
 }
 
-func (s *Sync) endKnown(ctx context.Context, session db.Session, known *state, isFinished, hasSource bool) error {
-	r := &run{Sync: s, Job: Job{Owner: Owner{ID: rand.Text()}}, state: known}
-	defer r.closeSession()
+// endFinished leaves alone a new sync that has got the same name while this process was frozen.
+func (s *Sync) endFinished(ctx context.Context) error {
+	return s.store().withState(ctx, func(session db.Session, known *state) error {
+		if !known.IsFinished {
+			return nil
+		}
 
-	if hasSource {
-		if _, err := s.requireSides(ctx, session, known, s.ownedTables(known), toEnd); err != nil {
+		if err := s.endKnown(ctx, session, known, true, true); err != nil {
 			return err
 		}
 
-		r.warnOfMissingSlot(ctx)
+		return s.bequeathState(ctx, session)
+	})
+}
+
+func (s *Sync) endKnown(ctx context.Context, session db.Session, known *state, isFinished, hasSource bool) error {
+	term := s.store().newTerm(known, termClaim{Owner: Owner{ID: rand.Text()}})
+	defer term.closeSession()
+
+	if hasSource {
+		if _, err := s.sides().requireSides(ctx, session, known, s.sides().ownedTables(known), toEnd); err != nil {
+			return err
+		}
+
+		s.warnOfMissingSlot(ctx, known)
 	}
 
-	if err := r.takeTerm(ctx); err != nil {
+	if err := term.takeTerm(ctx); err != nil {
 		return err
 	}
 
-	if err := r.settleSwitch(ctx, hasSource); err != nil {
+	if err := s.fences().settleSwitch(ctx, term, hasSource); err != nil {
 		return err
 	}
 
-	r.keepRenamePosition()
+	s.keepRenamePosition(term.state)
 
 	// The mark comes first, so that a route that is still there doesn't create the slot again.
-	if err := r.markFinished(ctx); err != nil {
+	if err := term.markFinished(ctx); err != nil {
 		return err
 	}
 
 	if hasSource {
-		if err := errors.Join(r.releaseFormerSlots(ctx), s.Source.Release(ctx, r.Slot)); err != nil {
+		if err := errors.Join(s.releaseFormerSlots(ctx, term), s.Source.Release(ctx, term.state.Slot)); err != nil {
 			return err
 		}
 	}
 
-	for _, table := range r.sorted(func(*tableState) bool { return true }) {
+	for _, table := range term.state.sorted(func(*tableState) bool { return true }) {
 		if table.copy != nil || table.HasLeftover {
-			if err := r.session.Drop(ctx, s.stagingName(table)); err != nil {
+			if err := term.session.Drop(ctx, table.stagingName()); err != nil {
 				return err
 			}
 		}
 
-		r.removeCopy(table)
-		r.removeTable(table)
-		if err := r.commit(ctx, 0); err != nil {
+		term.state.removeCopy(table)
+		term.state.removeTable(table)
+		if err := term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}
 
 	if isFinished {
-		return r.removeTargetFence(ctx)
+		return s.fences().removeTargetFence(ctx, term)
 	}
 
-	r.warnOfFences(ctx, hasSource)
-	return r.commitIn(ctx, r.session, r.term, map[string][]byte{
+	s.fences().warnOfFences(ctx, term.state, hasSource)
+	return term.commitIn(ctx, term.session, term.state.term, map[string][]byte{
 		headItem: nil, scopeItem: nil, choicesItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil, switchItem: nil, fenceItem: nil,
 	})
 }

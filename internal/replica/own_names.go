@@ -23,8 +23,8 @@ func (r *run) nameTables(err error) error {
 	}
 
 	names := map[string]string{}
-	for _, table := range r.tables {
-		names[r.stagingName(table).Table] = table.Name.Table
+	for _, table := range r.state.tables {
+		names[table.stagingName().Table] = table.Name.Table
 	}
 
 	return fault.Reword(err, func(text string) string {

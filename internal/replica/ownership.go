@@ -24,7 +24,7 @@ func (t *tableState) isOnlyClaimed() bool { return t.Live == nil && t.NeedsCopy 
 func (r *run) commitClaims(ctx context.Context, placements []db.Placement) error {
 	var claimed, recopied []db.Placement
 	for _, placement := range placements {
-		switch table := r.tables[placement.Name]; {
+		switch table := r.state.tables[placement.Name]; {
 		case table == nil || !table.NeedsCopy:
 		case table.Live == nil && table.copy == nil:
 			claimed = append(claimed, placement)
@@ -37,7 +37,7 @@ func (r *run) commitClaims(ctx context.Context, placements []db.Placement) error
 		return cmp.Or(err, stopFor(problems))
 	}
 
-	if err := r.commit(ctx, 0); err != nil {
+	if err := r.term.commit(ctx, 0); err != nil {
 		return err
 	}
 
@@ -51,14 +51,14 @@ func (r *run) commitClaims(ctx context.Context, placements []db.Placement) error
 // withdrawClaims ends the round. The next one refuses the tables that the other sync has kept.
 func (r *run) withdrawClaims(ctx context.Context, claimed []db.Placement) error {
 	for _, placement := range claimed {
-		r.removeTable(r.tables[placement.Name])
+		r.state.removeTable(r.state.tables[placement.Name])
 	}
 
-	if err := r.commit(ctx, 0); err != nil {
+	if err := r.term.commit(ctx, 0); err != nil {
 		return err
 	}
 
-	if err := wait.Sleep(ctx, rand.N(maxClaimPause)); err != nil || r.Position != "" { // #nosec G404 -- it only has to vary
+	if err := wait.Sleep(ctx, rand.N(maxClaimPause)); err != nil || r.state.Position != "" { // #nosec G404 -- it only has to vary
 		return cmp.Or(err, errReplan)
 	}
 
@@ -68,11 +68,11 @@ func (r *run) withdrawClaims(ctx context.Context, claimed []db.Placement) error 
 
 // findRivals returns the conflicts of some tables in a run that has begun.
 func (r *run) findRivals(ctx context.Context, tables []db.Placement) ([]db.Problem, error) {
-	if _, ok := r.session.(db.Locator); !ok || len(tables) == 0 {
+	if _, ok := r.term.session.(db.Locator); !ok || len(tables) == 0 {
 		return nil, nil
 	}
 
-	found, err := r.establishSides(ctx, r.session, r.state, tables, toContinue)
+	found, err := r.sync.sides().establishSides(ctx, r.term.session, r.state, tables, toContinue)
 	if err != nil {
 		return nil, err
 	}

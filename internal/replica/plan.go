@@ -31,13 +31,13 @@ func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
 	isPresent := map[db.Name]bool{}
 	for _, placement := range placements {
 		isPresent[placement.Name] = true
-		if table := r.tables[placement.Name]; table != nil && table.isPending() {
+		if table := r.state.tables[placement.Name]; table != nil && table.isPending() {
 			pending = append(pending, placement)
 		}
 	}
 
 	// A table that follows the log stays until the log has passed its end.
-	for _, table := range r.sorted(func(table *tableState) bool { return !isPresent[table.Name] && (table.isPending() || hasCopy(table)) }) {
+	for _, table := range r.state.sorted(func(table *tableState) bool { return !isPresent[table.Name] && (table.isPending() || hasCopy(table)) }) {
 		if err := r.abandonCopy(ctx, table); err != nil {
 			return nil, err
 		}
@@ -47,7 +47,7 @@ func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
 		return nil, err
 	}
 
-	if err := r.commit(ctx, 0); err != nil {
+	if err := r.term.commit(ctx, 0); err != nil {
 		return nil, err
 	}
 
@@ -60,8 +60,8 @@ func (r *run) plan(ctx context.Context) (pending []db.Placement, err error) {
 
 // takeFindings marks the tables that the last round, or a crash, has left in need of a new copy.
 func (r *run) takeFindings(ctx context.Context) error {
-	followed := r.followedByID()
-	for _, table := range r.sorted(hasCopy) {
+	followed := r.state.followedByID()
+	for _, table := range r.state.sorted(hasCopy) {
 		if err := r.checkStaging(ctx, table); err != nil {
 			return err
 		}
@@ -74,8 +74,8 @@ func (r *run) takeFindings(ctx context.Context) error {
 			return err
 		}
 
-		if reason := r.staleTables[table.copy.Table.ID]; reason != "" {
-			if err := r.noteSetback(table, reason); err != nil {
+		if reason := r.findings.staleTables[table.copy.Table.ID]; reason != "" {
+			if err := r.findings.noteSetback(table, reason); err != nil {
 				return err
 			}
 
@@ -83,13 +83,13 @@ func (r *run) takeFindings(ctx context.Context) error {
 		}
 	}
 
-	for id, reason := range r.staleTables {
+	for id, reason := range r.findings.staleTables {
 		if table := followed[id]; table != nil && !isStale(table) {
 			r.markStale(table, reason)
 		}
 	}
 
-	clear(r.staleTables)
+	clear(r.findings.staleTables)
 	r.takeDoubts()
 	return nil
 }
@@ -105,7 +105,7 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 		return nil, err
 	}
 
-	if r.rules.Reveals(r.listed...) { // the source has just learned a new name
+	if r.state.rules.Reveals(r.listed...) { // the source has just learned a new name
 		return r.captureTables(ctx)
 	}
 
@@ -113,15 +113,15 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 		return nil, err
 	}
 
-	r.WarnOfPatterns(ctx, placements)
+	r.sync.WarnOfPatterns(ctx, placements)
 	r.noteExcluded(placements)
 	r.markSuccessors(placements)
-	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.isRefused(table.Name) })
+	placements = slices.DeleteFunc(placements, func(table db.Placement) bool { return r.state.isRefused(table.Name) })
 	if err := r.refuseBusy(r.capture(ctx, placements)); err != nil {
 		return nil, err
 	}
 
-	if r.has(isAwaited) || slices.ContainsFunc(placements, func(table db.Placement) bool { return table.From.Unlogged != nil }) {
+	if r.state.has(isAwaited) || slices.ContainsFunc(placements, func(table db.Placement) bool { return table.From.Unlogged != nil }) {
 		if err := r.describeCaptured(ctx, placements); err != nil {
 			return nil, err
 		}
@@ -134,7 +134,7 @@ func (r *run) captureTables(ctx context.Context) ([]db.Placement, error) {
 
 // describeCaptured renews the versions, since a Capture may change them.
 func (r *run) describeCaptured(ctx context.Context, placements []db.Placement) error {
-	tables, err := r.listTables(ctx)
+	tables, err := r.sync.listTables(ctx)
 	byID := map[string]*db.Table{}
 	for _, version := range tables {
 		byID[version.ID] = version
@@ -154,14 +154,14 @@ func (t *tableState) isPending() bool { return t.NeedsCopy || t.copy != nil && !
 // markPositions sets where the changes for staging tables begin, and where these may be published.
 func (r *run) markPositions(ctx context.Context, isCopying bool) (err error) {
 	switch {
-	case isCopying && r.Rewind == "":
-		r.Rewind, r.Until = r.Position, ""
+	case isCopying && r.state.Rewind == "":
+		r.state.Rewind, r.state.Until = r.state.Position, ""
 	case isCopying:
-		r.Until = ""
-	case !r.has(hasCopy):
-		r.Rewind, r.Until = "", ""
-	case r.Until == "" || !r.Target.Traits().IsAtomic: // it may have rows that were fetched after the last commit
-		r.Until, err = r.Source.Now(ctx)
+		r.state.Until = ""
+	case !r.state.has(hasCopy):
+		r.state.Rewind, r.state.Until = "", ""
+	case r.state.Until == "" || !r.sync.Target.Traits().IsAtomic: // it may have rows that were fetched after the last commit
+		r.state.Until, err = r.sync.Source.Now(ctx)
 	}
 
 	return err
@@ -169,20 +169,20 @@ func (r *run) markPositions(ctx context.Context, isCopying bool) (err error) {
 
 // takeRequest marks the tables that an operator wants to have copied again.
 func (r *run) takeRequest() {
-	if r.request.ID == r.Request {
+	if r.state.request.ID == r.state.Request {
 		return
 	}
 
-	if r.request.StartsOver {
+	if r.state.request.StartsOver {
 		r.startOver()
 		r.renameSlot()
 	}
 
-	r.Request = r.request.ID
-	for _, table := range r.tables {
-		if table.isNamedBy(r.request.Patterns) {
+	r.state.Request = r.state.request.ID
+	for _, table := range r.state.tables {
+		if table.isNamedBy(r.state.request.Patterns) {
 			table.NeedsCopy = true
-			r.saveTable(table)
+			r.state.saveTable(table)
 		}
 	}
 }
@@ -193,9 +193,9 @@ func matchesAny(patterns []string, name db.Name) bool {
 
 // startOver gives up the position. The tables keep their rows until all new copies replace them together.
 func (r *run) startOver() {
-	r.keepRenamePosition()
-	r.Position, r.Rewind, r.Until, r.GoneAt, r.Request = "", "", "", "", r.request.ID
-	for _, table := range r.tables {
+	r.sync.keepRenamePosition(r.state)
+	r.state.Position, r.state.Rewind, r.state.Until, r.state.GoneAt, r.state.Request = "", "", "", "", r.state.request.ID
+	for _, table := range r.state.tables {
 		if !table.IsGone {
 			r.markStale(table, "an operator asked for a new start")
 		}
@@ -204,19 +204,19 @@ func (r *run) startOver() {
 
 func (r *run) markStale(table *tableState, reason string) {
 	if table.NeedsCopy = true; table.Live != nil {
-		r.Log.Warn("a table is copied again, and the others wait for it", "table", table.Name.String(), "reason", reason)
+		r.sync.Log.Warn("a table is copied again, and the others wait for it", "table", table.Name.String(), "reason", reason)
 		table.Stale = reason
 	}
 
-	r.saveTable(table)
+	r.state.saveTable(table)
 }
 
 // addTables adds the tables that the state lacks, and marks those that another table has replaced.
 func (r *run) addTables(ctx context.Context, placements []db.Placement) error {
-	followed := r.followedByID()
+	followed := r.state.followedByID()
 	var added []db.Placement
 	for _, placement := range placements {
-		table, renamed := r.tables[placement.Name], followed[placement.From.ID]
+		table, renamed := r.state.tables[placement.Name], followed[placement.From.ID]
 		switch {
 		case table == nil && renamed == nil:
 			added = append(added, placement)
@@ -239,11 +239,11 @@ func (r *run) checkStaging(ctx context.Context, table *tableState) error {
 		return nil
 	}
 
-	if staging, err := r.session.Describe(ctx, r.stagingName(table)); err != nil || staging != nil {
+	if staging, err := r.term.session.Describe(ctx, table.stagingName()); err != nil || staging != nil {
 		return err
 	}
 
-	revealed, err := r.session.Describe(ctx, table.Name)
+	revealed, err := r.term.session.Describe(ctx, table.Name)
 	if err != nil {
 		return err
 	}
@@ -254,21 +254,21 @@ func (r *run) checkStaging(ctx context.Context, table *tableState) error {
 	}
 
 	table.NeedsCopy, table.IsUnsure = true, isStale(table) // a rebuild may have taken the staging table
-	r.saveTable(table)
+	r.state.saveTable(table)
 	return nil
 }
 
 // markRewritten finds all tables that need a new copy, once one does. A transaction may have rewritten several, and
 // their copies must appear together.
 func (r *run) markRewritten(placements []db.Placement) {
-	if !r.has(isAwaited) {
+	if !r.state.has(isAwaited) {
 		return
 	}
 
 	for _, placement := range placements {
 		// The log of MySQL has its rewrites, and its catalog would make a renamed column look like a new one.
-		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && placement.From.System != message.SystemMySQL {
-			if reason := r.compare(table.Live, placement.From).Rewrite; reason != "" {
+		if table := r.state.tables[placement.Name]; table != nil && table.isFollowed() && placement.From.System != message.SystemMySQL {
+			if reason := r.sync.compare(table.Live, placement.From).Rewrite; reason != "" {
 				r.markStale(table, reason)
 			}
 		}
@@ -288,38 +288,38 @@ func (s *state) followedByID() map[string]*tableState {
 
 // abandonCopy ends the copy of a table that the source no longer has.
 func (r *run) abandonCopy(ctx context.Context, table *tableState) (err error) {
-	if err := r.session.Drop(ctx, r.stagingName(table)); err != nil {
+	if err := r.term.session.Drop(ctx, table.stagingName()); err != nil {
 		return err
 	}
 
-	r.removeCopy(table)
-	delete(r.setbacks, table.Name)
+	r.state.removeCopy(table)
+	delete(r.findings.setbacks, table.Name)
 	table.NeedsCopy = false
 	switch {
 	case table.Live == nil:
-		r.removeTable(table)
+		r.state.removeTable(table)
 	case isStale(table):
 		r.markGone(table)
-		if r.GoneAt, err = r.Source.Now(ctx); err != nil {
+		if r.state.GoneAt, err = r.sync.Source.Now(ctx); err != nil {
 			return err
 		}
 	default:
-		r.saveTable(table)
+		r.state.saveTable(table)
 	}
 
-	return r.commit(ctx, 0)
+	return r.term.commit(ctx, 0)
 }
 
 func (r *run) markGone(table *tableState) {
-	r.Log.Warn("the source no longer has a table, or it is left out now; the target keeps it", "table", table.Name.String())
+	r.sync.Log.Warn("the source no longer has a table, or it is left out now; the target keeps it", "table", table.Name.String())
 	table.IsGone, table.Stale = true, ""
-	r.saveTable(table)
+	r.state.saveTable(table)
 }
 
-func (s *Sync) stagingName(table *tableState) db.Name {
-	return db.Name{Schema: table.Name.Schema, Table: db.OwnPrefix + "copy_" + table.hash()}
+func (t *tableState) stagingName() db.Name {
+	return db.Name{Schema: t.Name.Schema, Table: db.OwnPrefix + "copy_" + t.hash()}
 }
 
-func (s *Sync) staged(table *tableState, version *db.Table) db.Staged {
-	return db.Staged{Placement: db.Placement{From: version, Name: table.Name}, Staging: s.stagingName(table)}
+func (t *tableState) staged(version *db.Table) db.Staged {
+	return db.Staged{Placement: db.Placement{From: version, Name: t.Name}, Staging: t.stagingName()}
 }

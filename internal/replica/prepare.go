@@ -7,7 +7,7 @@ import (
 )
 
 // findPreparer returns nil unless there is work for the whole schema.
-func (s *Sync) findPreparer(ctx context.Context, session db.Session, known *state) (db.Preparer, db.Handover, error) {
+func (s *Schema) findPreparer(ctx context.Context, session db.Session, known *state) (db.Preparer, db.Handover, error) {
 	if !s.Choices.IsFull() || known.IsFinished {
 		return nil, db.Handover{}, nil
 	}
@@ -18,7 +18,7 @@ func (s *Sync) findPreparer(ctx context.Context, session db.Session, known *stat
 }
 
 // checkSchema returns what would keep the schemas from becoming equal. That doesn't stop a sync which has begun with this goal.
-func (s *Sync) checkSchema(ctx context.Context, session db.Session, known *state) ([]db.Problem, error) {
+func (s *Schema) checkSchema(ctx context.Context, session db.Session, known *state) ([]db.Problem, error) {
 	preparer, handover, err := s.findPreparer(ctx, session, known)
 	if err != nil || preparer == nil {
 		return nil, err
@@ -34,12 +34,12 @@ func (s *Sync) checkSchema(ctx context.Context, session db.Session, known *state
 }
 
 // Prepare creates what the copies of the tables need from the whole schema, such as types. It may run other programs.
-func (s *Sync) Prepare(ctx context.Context, onStep func(statement string)) error {
+func (s *Schema) Prepare(ctx context.Context, onStep func(statement string)) error {
 	return s.withPreparingSteps(ctx, func(session db.Session, steps []db.Step) error { return runSteps(ctx, session, steps, onStep) })
 }
 
 // IsPrepared reports whether Prepare has nothing to do. It changes nothing.
-func (s *Sync) IsPrepared(ctx context.Context) (bool, error) {
+func (s *Schema) IsPrepared(ctx context.Context) (bool, error) {
 	isPrepared := true
 	err := s.withPreparingSteps(ctx, func(_ db.Session, steps []db.Step) error {
 		isPrepared = len(steps) == 0
@@ -48,12 +48,12 @@ func (s *Sync) IsPrepared(ctx context.Context) (bool, error) {
 	return isPrepared, err
 }
 
-func (s *Sync) withPreparingSteps(ctx context.Context, use func(db.Session, []db.Step) error) error {
+func (s *Schema) withPreparingSteps(ctx context.Context, use func(db.Session, []db.Step) error) error {
 	if !s.Choices.IsFull() {
 		return nil
 	}
 
-	session, err := s.Target.Connect(ctx, 0)
+	session, err := s.Store.Target.Connect(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *Sync) withPreparingSteps(ctx context.Context, use func(db.Session, []db
 		return err
 	}
 
-	if _, err := s.requireSides(ctx, session, known, s.ownedTables(known), known.nextIntent()); err != nil {
+	if _, err := s.Sides.requireSides(ctx, session, known, s.Sides.ownedTables(known), nextIntent(known)); err != nil {
 		return err
 	}
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -13,28 +14,54 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
+// findings is what a round leaves for the plan of the next one. Unlike the state, it outlasts a rollback.
+type findings struct {
+	// formerNames has columns under names that only the log has shown. See followLoggedNames.
+	formerNames []*db.Table
+	// staleTables has what the last round found out, by the ID of the table.
+	staleTables map[string]string
+	// doubts has the tables among them that a cascade has outdated.
+	doubts cascadeDoubts
+	// interruptions has an error for each table that the last copier has given up, by its name.
+	interruptions sync.Map
+	// lastRefusal is the text of the last error for which a round was repeated.
+	lastRefusal     string
+	suspectsIndexes bool
+	// repeats counts the equal rounds since the last progress.
+	repeats map[uint64]int
+	// setbacks has the tables whose copies were outdated before they could be published.
+	setbacks map[db.Name]setback
+}
+
+func newFindings() *findings {
+	return &findings{
+		staleTables: map[string]string{}, repeats: map[uint64]int{}, setbacks: map[db.Name]setback{},
+		doubts: cascadeDoubts{IsDoubted: map[db.Name]bool{}, NeedsOneSnapshot: map[db.Name]bool{}},
+	}
+}
+
 // maxRepeats is how often the same round may begin. A few repeats are normal if they race with a migration.
 const maxRepeats = 10
 
 // noteProgress is called when the target has come closer to the source.
-func (r *run) noteProgress() { clear(r.repeats) }
+func (f *findings) noteProgress() { clear(f.repeats) }
 
 // checkProgress returns an error if rounds keep beginning with the same tables in the same phases.
 func (r *run) checkProgress(placements []db.Placement) error {
 	var waiting []string
-	for _, table := range r.sorted(func(table *tableState) bool { return table.NeedsCopy || hasCopy(table) }) {
-		status := table.status()
+	for _, table := range r.state.sorted(func(table *tableState) bool { return table.NeedsCopy || hasCopy(table) }) {
+		status := statusOf(table)
 		waiting = append(waiting, strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", table.Name, status.Phase, status.Reason), ": "))
 	}
 
-	round := xxh3.Hash(encode([]any{placements, waiting, r.Request}))
-	if r.repeats[round]++; r.repeats[round] <= maxRepeats {
+	round := xxh3.Hash(encode([]any{placements, waiting, r.state.Request}))
+	if r.findings.repeats[round]++; r.findings.repeats[round] <= maxRepeats {
 		return nil
 	}
 
-	cause := cmp.Or(strings.Join(waiting[:min(len(waiting), 3)], "; "), r.lastRefusal, "it doesn't get past "+string(r.Position))
+	cause := cmp.Or(strings.Join(waiting[:min(len(waiting), 3)], "; "), r.findings.lastRefusal, "it doesn't get past "+string(r.state.Position))
 	return fault.Permanent(fmt.Errorf("the sync has repeated the same steps %d times without progress: %s", maxRepeats, cause),
-		"please report this; "+remedy.SyncStuck(r.Advice, remedy.Tables{}))
+		"please report this; "+remedy.SyncStuck(r.sync.Advice, remedy.Tables{}))
 }
 
 // setbackPatience lets a long series of migrations outdate any number of quick copies.
@@ -46,13 +73,13 @@ type setback struct {
 }
 
 // noteSetback returns an error if the source keeps rewriting a table faster than it can be copied.
-func (r *run) noteSetback(table *tableState, reason string) error {
-	known := r.setbacks[table.Name]
+func (f *findings) noteSetback(table *tableState, reason string) error {
+	known := f.setbacks[table.Name]
 	if known.count++; known.count == 1 {
 		known.since = time.Now()
 	}
 
-	if r.setbacks[table.Name] = known; known.count <= maxRepeats || time.Since(known.since) < setbackPatience {
+	if f.setbacks[table.Name] = known; known.count <= maxRepeats || time.Since(known.since) < setbackPatience {
 		return nil
 	}
 
@@ -62,14 +89,14 @@ func (r *run) noteSetback(table *tableState, reason string) error {
 
 // takeInterruption begins a copy again if the source couldn't finish it. Such rounds count as setbacks, not as repeats.
 func (r *run) takeInterruption(table *tableState) error {
-	reason, isInterrupted := r.interruptions.LoadAndDelete(table.Name)
+	reason, isInterrupted := r.findings.interruptions.LoadAndDelete(table.Name)
 	if !isInterrupted {
 		return nil
 	}
 
-	r.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", reason)
+	r.sync.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", reason)
 	table.NeedsCopy = true
-	r.saveTable(table)
-	r.noteProgress()
-	return r.noteSetback(table, fmt.Sprint(reason))
+	r.state.saveTable(table)
+	r.findings.noteProgress()
+	return r.findings.noteSetback(table, fmt.Sprint(reason))
 }

@@ -42,7 +42,7 @@ func (f *follower) match(ctx context.Context, to *destination, logged *db.Table)
 		return err
 	}
 
-	if to.pending != nil && (to.From.Spell == nil || !fitsBefore(to.pending, numbers) || f.rules.Reveals(to.From)) {
+	if to.pending != nil && (to.From.Spell == nil || !fitsBefore(to.pending, numbers) || f.state.rules.Reveals(to.From)) {
 		if err := f.adoptPending(ctx, to); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ func (r *run) findUnprotected(ctx context.Context, versions []*db.Table, names m
 		}
 	}
 
-	protector, ok := r.session.(db.Protector)
-	if !ok || !r.Choices.IsFull() || len(protected) == 0 {
+	protector, ok := r.term.session.(db.Protector)
+	if !ok || !r.sync.Choices.IsFull() || len(protected) == 0 {
 		return nil, nil
 	}
 
@@ -27,23 +27,23 @@ func (r *run) findUnprotected(ctx context.Context, versions []*db.Table, names m
 // protectTables commits each table by itself, so that it holds no lock while it waits for another.
 func (r *run) protectTables(ctx context.Context, versions []*db.Table) error {
 	names := map[string][]db.Name{}
-	for _, table := range r.tables {
+	for _, table := range r.state.tables {
 		if table.Live != nil {
 			names[table.Live.ID] = append(names[table.Live.ID], table.Name)
 		}
 
 		if table.copy != nil {
-			names[table.copy.Table.ID] = append(names[table.copy.Table.ID], table.Name, r.stagingName(table))
+			names[table.copy.Table.ID] = append(names[table.copy.Table.ID], table.Name, table.stagingName())
 		}
 	}
 
 	unprotected, err := r.findUnprotected(ctx, versions, names)
 	for _, name := range unprotected {
-		if err := r.session.(db.Protector).Protect(ctx, name); err != nil {
+		if err := r.term.session.(db.Protector).Protect(ctx, name); err != nil {
 			return err
 		}
 
-		if err := r.commit(ctx, 0); err != nil {
+		if err := r.term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -62,13 +62,13 @@ func (f *follower) checkSurvey(ctx context.Context, survey func(context.Context)
 	names := map[string][]db.Name{}
 	for _, to := range f.destinations {
 		if names[to.From.ID] = append(names[to.From.ID], to.table.Name); to.isStaging {
-			names[to.From.ID] = append(names[to.From.ID], f.stagingName(to.table.tableState))
+			names[to.From.ID] = append(names[to.From.ID], to.table.stagingName())
 		}
 	}
 
 	var written []*db.Table
 	for _, version := range f.survey.tables {
-		if names[version.ID] != nil && !f.isRefused(f.place(version, f.defaultSchema)) {
+		if names[version.ID] != nil && !f.state.isRefused(f.run.place(version)) {
 			written = append(written, version)
 		}
 	}
@@ -77,7 +77,7 @@ func (f *follower) checkSurvey(ctx context.Context, survey func(context.Context)
 		return err
 	}
 
-	unprotected, err := f.findUnprotected(ctx, written, names)
+	unprotected, err := f.run.findUnprotected(ctx, written, names)
 	if len(unprotected) > 0 {
 		return errReplan
 	}

@@ -24,7 +24,7 @@ func (f *follower) publish(ctx context.Context) error {
 	}
 
 	var p publication
-	tables := f.sorted(hasCopy)
+	tables := f.state.sorted(hasCopy)
 	for _, table := range tables {
 		if err := f.prepareToPublish(ctx, table, &p); err != nil {
 			return err
@@ -47,12 +47,12 @@ func (f *follower) publish(ctx context.Context) error {
 		}
 
 		f.markPublished(table)
-		if err := f.commit(ctx, 0); err != nil {
+		if err := f.term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}
 
-	f.Log.Info("tables are copied, and follow the source", "tables", len(tables))
+	f.sync.Log.Info("tables are copied, and follow the source", "tables", len(tables))
 	return errReplan
 }
 
@@ -66,7 +66,7 @@ func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *p
 
 	table.IsCreated = table.IsCreated && table.Live != nil
 	changes := db.Diff(cmp.Or(table.Live, table.copy.Table), table.copy.Table)
-	if _, err := f.alterTable(ctx, table, table.Name, changes); errors.Is(err, db.ErrTouched) {
+	if _, err := f.alterer.alterTable(ctx, table, table.Name, changes); errors.Is(err, db.ErrTouched) {
 		return f.copyAgain(f.byID[table.copy.Table.ID], alteredWithLinkedRows)
 	} else if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *p
 	}
 
 	table.IsUnsure, p.rebuilt = true, append(p.rebuilt, table) // Live is ahead of it until the rebuild
-	f.saveTable(table)
+	f.state.saveTable(table)
 	return nil
 }
 
@@ -95,7 +95,7 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 		return false, err
 	}
 
-	staging, err := f.session.Describe(ctx, f.stagingName(table))
+	staging, err := f.session.Describe(ctx, table.stagingName())
 	if err != nil || staging == nil {
 		return false, err
 	}
@@ -108,7 +108,7 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 	hasNewKey := checkKey(db.Placement{From: table.Live}, existing) != nil || slices.ContainsFunc(keyNames(table.Live), isRetyped) ||
 		(table.IsRekeyed || table.IsUnsure) && !slices.Equal(keyNames(existing), keyNames(staging))
 	if hasNewKey && len(existing.Columns) > len(table.Live.Columns) {
-		f.Log.Warn("a table gets another key; rows whose key changes lose the values of columns that only the target has", "table", table.Name.String())
+		f.sync.Log.Warn("a table gets another key; rows whose key changes lose the values of columns that only the target has", "table", table.Name.String())
 	}
 
 	return hasNewKey || slices.ContainsFunc(table.Live.Columns, func(column db.Column) bool { return isRetyped(column.Name) }), nil
@@ -118,7 +118,7 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 	var replaced []db.Staged
 	for _, table := range p.replaced {
-		replaced = append(replaced, f.staged(table, table.Live))
+		replaced = append(replaced, table.staged(table.Live))
 	}
 
 	if len(replaced) > 0 {
@@ -128,7 +128,7 @@ func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 	}
 
 	published := p.replaced
-	if f.Target.Traits().AltersInTransaction {
+	if f.sync.Target.Traits().AltersInTransaction {
 		for _, table := range p.rebuilt {
 			if err := f.rebuild(ctx, table); err != nil {
 				return err
@@ -170,11 +170,11 @@ func (f *follower) revealTogether(ctx context.Context, p *publication) error {
 
 // takeNewName renames a table for which placeTables has kept its former name.
 func (f *follower) takeNewName(ctx context.Context, table *tableState) error {
-	if f.place(table.Live, f.defaultSchema) == table.Name {
+	if f.run.place(table.Live) == table.Name {
 		return nil
 	}
 
-	if err := f.session.Drop(ctx, f.stagingName(table)); err != nil {
+	if err := f.session.Drop(ctx, table.stagingName()); err != nil {
 		return err
 	}
 
@@ -183,17 +183,17 @@ func (f *follower) takeNewName(ctx context.Context, table *tableState) error {
 }
 
 func (f *follower) rebuild(ctx context.Context, table *tableState) error {
-	if err := f.dropObsolete(ctx, table, table.Live); err != nil {
+	if err := f.alterer.dropObsolete(ctx, table, table.Live); err != nil {
 		return err
 	}
 
-	if err := f.checkGate(); err != nil {
+	if err := f.term.checkGate(); err != nil {
 		return err
 	}
 
-	f.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
+	f.sync.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
 	table.HasLeftover = true
-	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, f.staged(table, f.withNullDates(table.Live))), nil), table.Name)
+	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, table.staged(f.alterer.withNullDates(table.Live))), nil), table.Name)
 }
 
 func (f *follower) reveal(ctx context.Context, table *tableState) error {
@@ -206,7 +206,7 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 		}
 	}
 
-	if err := f.session.Reveal(ctx, f.staged(table, table.Live)); err != nil {
+	if err := f.session.Reveal(ctx, table.staged(table.Live)); err != nil {
 		return err
 	}
 
@@ -215,25 +215,25 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 }
 
 func (f *follower) markPublished(table *tableState) {
-	delete(f.setbacks, table.Name)
+	delete(f.findings.setbacks, table.Name)
 	table.Base, table.Stale = nil, ""
 	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
 	table.Cascades, table.HoldsOthers, table.IsReadWhole = table.copy.Cascades, false, false
-	f.unsaved[table.auditItem()] = nil
-	f.removeCopy(table)
-	f.saveTable(table)
+	f.state.unsaved[table.auditItem()] = nil
+	f.state.removeCopy(table)
+	f.state.saveTable(table)
 }
 
 // dropLeftovers drops the staging tables whose rows have replaced those of a published table.
 func (r *run) dropLeftovers(ctx context.Context) error {
-	for _, table := range r.sorted(func(table *tableState) bool { return table.HasLeftover }) {
-		if err := r.session.Drop(ctx, r.stagingName(table)); err != nil {
+	for _, table := range r.state.sorted(func(table *tableState) bool { return table.HasLeftover }) {
+		if err := r.term.session.Drop(ctx, table.stagingName()); err != nil {
 			return err
 		}
 
 		table.HasLeftover = false
-		r.saveTable(table)
-		if err := r.commit(ctx, 0); err != nil {
+		r.state.saveTable(table)
+		if err := r.term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func (f *follower) purgeOne(ctx context.Context, to *destination, partition remo
 	conditions, origins := slices.Clone(partition.Conditions), db.Diff(partition.version, table.From).Origins
 	for i := range conditions {
 		column := slices.Index(origins, conditions[i].Column)
-		if column < 0 || f.rules.Bind(table.From).Masks(column) {
+		if column < 0 || f.state.rules.Bind(table.From).Masks(column) {
 			return 0, errors.ErrUnsupported
 		}
 

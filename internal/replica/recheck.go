@@ -14,35 +14,35 @@ import (
 // recheckTarget finds what was done to the sync's tables since an earlier run. It follows the claim, since a frozen
 // owner may have locked them. Only wrong rows stop the run: any other problem causes its own error when it matters.
 func (r *run) recheckTarget(ctx context.Context) error {
-	if r.Position == "" || r.IsChecked && !r.Yields {
+	if r.state.Position == "" || r.job.IsChecked && !r.job.Yields {
 		return nil
 	}
 
 	// A table that is left out now stops nothing.
-	placements, err := r.Placements(ctx)
+	placements, err := r.sync.Placements(ctx)
 	if err != nil {
 		return err
 	}
 
 	var owned []db.Placement
-	followed := r.followedByID()
+	followed := r.state.followedByID()
 	for _, placement := range placements {
 		if table := followed[placement.From.ID]; table != nil {
 			placement.Name = table.Name // the log has yet to tell of a rename
 		}
 
-		if r.tables[placement.Name] != nil {
+		if r.state.tables[placement.Name] != nil {
 			owned = append(owned, placement)
 		}
 	}
 
-	problems, err := r.checkTarget(ctx, r.session, r.state, owned)
+	problems, err := r.sync.checkTarget(ctx, r.term.session, r.state, owned)
 	var spoiling []db.Problem
 	for _, problem := range problems {
 		if problem.SpoilsRows {
 			spoiling = append(spoiling, problem)
-		} else if !r.IsChecked {
-			r.Log.Warn(problem.What, "fix", problem.Fix)
+		} else if !r.job.IsChecked {
+			r.sync.Log.Warn(problem.What, "fix", problem.Fix)
 		}
 	}
 

@@ -16,31 +16,31 @@ func (f *follower) explainRefusal(err error) error {
 		return err
 	}
 
-	isRepeated := f.lastRefusal == err.Error()
+	isRepeated := f.findings.lastRefusal == err.Error()
 	for _, to := range f.destinations {
 		if to.isAltered || !isRepeated && !to.isStaging && to.table.copy != nil && !f.isPublishing {
 			f.noteStale(to.table, "the target refuses changes")
 		}
 	}
 
-	if isRepeated && len(f.staleTables) == 0 {
+	if isRepeated && len(f.findings.staleTables) == 0 {
 		return err
 	}
 
-	f.lastRefusal, f.suspectsIndexes = err.Error(), len(f.staleTables) == 0
+	f.findings.lastRefusal, f.findings.suspectsIndexes = err.Error(), len(f.findings.staleTables) == 0
 	return errReplan
 }
 
 // dropSuspectIndexes drops the indexes that the source has dropped. Those that aren't unique stay until then, since
 // they seldom refuse a row and readers may need them.
 func (r *run) dropSuspectIndexes(ctx context.Context, placements []db.Placement) error {
-	if !r.suspectsIndexes {
+	if !r.findings.suspectsIndexes {
 		return nil
 	}
 
-	r.suspectsIndexes = false
+	r.findings.suspectsIndexes = false
 	for _, placement := range placements {
-		table := r.tables[placement.Name]
+		table := r.state.tables[placement.Name]
 		if table == nil || table.Live == nil || !table.IsCreated {
 			continue
 		}
@@ -49,7 +49,7 @@ func (r *run) dropSuspectIndexes(ctx context.Context, placements []db.Placement)
 			table.noteObsolete(changes)
 		}
 
-		if err := r.dropObsolete(ctx, table, table.Live); err != nil {
+		if err := r.alterer.dropObsolete(ctx, table, table.Live); err != nil {
 			return err
 		}
 	}
@@ -63,20 +63,4 @@ func (t *targetFacts) noteObsolete(changes *db.Difference) {
 			t.ObsoleteIndexes = append(t.ObsoleteIndexes, name)
 		}
 	}
-}
-
-func (r *run) dropObsolete(ctx context.Context, table *tableState, version *db.Table) error {
-	if len(table.ObsoleteIndexes) == 0 {
-		return nil
-	}
-
-	for _, name := range table.ObsoleteIndexes {
-		if err := r.runAlteration(ctx, db.Placement{From: version, Name: table.Name}, db.Alteration{Kind: db.DropIndex, Name: name}); err != nil {
-			return err
-		}
-	}
-
-	table.ObsoleteIndexes = nil
-	r.saveTable(table)
-	return nil
 }

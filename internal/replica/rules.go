@@ -21,11 +21,11 @@ func versionsOf(placements []db.Placement) []*db.Table {
 
 // beginRules adds the given rules to the stored ones. It stores none that has a problem, since it would stay.
 func (r *run) beginRules(ctx context.Context) error {
-	if r.Rules.IsEmpty() && len(r.Selection.ExcludedColumns) == 0 && !r.rules.IsActive() {
+	if r.sync.Rules.IsEmpty() && len(r.sync.Selection.ExcludedColumns) == 0 && !r.state.rules.IsActive() {
 		return nil
 	}
 
-	next, err := r.withExclusions(r.rules).With(r.Rules)
+	next, err := r.sync.withExclusions(r.state.rules).With(r.sync.Rules)
 	if err != nil {
 		return err
 	}
@@ -34,26 +34,26 @@ func (r *run) beginRules(ctx context.Context) error {
 		return err
 	}
 
-	r.Excluder.Store(next)
-	placements, err := r.Placements(ctx)
+	r.sync.Excluder.Store(next)
+	placements, err := r.sync.Placements(ctx)
 	if err != nil {
 		return err
 	}
 
-	problems, err := r.checkRules(ctx, r.state, placements)
+	problems, err := r.sync.checkRules(ctx, r.state, placements)
 	if err := cmp.Or(err, stopFor(r.logWarnings(problems))); err != nil {
 		return err
 	}
 
 	// A new mask may name a column that has another name in the changes that are still to be applied.
-	unchanged := next.Without(next.Without(r.rules))
+	unchanged := next.Without(next.Without(r.state.rules))
 	for _, placement := range placements {
-		if table := r.tables[placement.Name]; table != nil && table.isFollowed() && !next.Bind(placement.From).Continues(unchanged.Bind(placement.From)) {
+		if table := r.state.tables[placement.Name]; table != nil && table.isFollowed() && !next.Bind(placement.From).Continues(unchanged.Bind(placement.From)) {
 			r.markStale(table, changedRules)
 		}
 	}
 
-	if next, err = r.see(ctx, next, versionsOf(placements)); err == nil {
+	if next, err = r.sync.see(ctx, next, versionsOf(placements)); err == nil {
 		r.adoptRules(next)
 	}
 
@@ -75,8 +75,8 @@ func (r *run) logWarnings(problems []db.Problem) (grave []db.Problem) {
 	for _, problem := range problems {
 		if !problem.IsWarning {
 			grave = append(grave, problem)
-		} else if !r.IsChecked {
-			r.Log.Warn(problem.What, "fix", problem.Fix)
+		} else if !r.job.IsChecked {
+			r.sync.Log.Warn(problem.What, "fix", problem.Fix)
 		}
 	}
 
@@ -88,11 +88,11 @@ const maxUnmatchedRounds, unmatchedPause = 3, 200 * time.Millisecond
 
 // planRules lets the rules reach the tables that were just listed.
 func (r *run) planRules(ctx context.Context, placements []db.Placement) error {
-	if !r.rules.IsActive() {
+	if !r.state.rules.IsActive() {
 		return nil
 	}
 
-	next, err := r.followRenames(ctx, r.rules, "")
+	next, err := r.followRenames(ctx, r.state.rules, "")
 	if err != nil {
 		return err
 	}
@@ -102,9 +102,9 @@ func (r *run) planRules(ctx context.Context, placements []db.Placement) error {
 		return err
 	}
 
-	if next, err = r.see(ctx, next, slices.Concat(r.formerNames, r.listed)); err == nil {
+	if next, err = r.sync.see(ctx, next, slices.Concat(r.findings.formerNames, r.listed)); err == nil {
 		r.adoptRules(next)
-		r.formerNames = nil
+		r.findings.formerNames = nil
 	}
 
 	return err
@@ -121,7 +121,7 @@ func (r *run) requireMatches(ctx context.Context, next rules.Set) (rules.Set, er
 			return next, err
 		}
 
-		tables, err := r.Source.Tables(ctx)
+		tables, err := r.sync.Source.Tables(ctx)
 		if err != nil {
 			return next, err
 		}
@@ -138,7 +138,7 @@ func (r *run) requireMatches(ctx context.Context, next rules.Set) (rules.Set, er
 
 // adoptRules stores rules in the same commit as the need to copy the tables for which they mean something else.
 func (r *run) adoptRules(next rules.Set) {
-	for _, table := range r.findOutdated(next) {
+	for _, table := range r.state.findOutdated(next) {
 		r.markStale(table, changedRules)
 	}
 
@@ -146,15 +146,15 @@ func (r *run) adoptRules(next rules.Set) {
 }
 
 func (r *run) saveRules(next rules.Set) {
-	r.rules, r.unsaved[rulesItem] = next, encode(next)
-	r.Excluder.Store(next)
+	r.state.rules, r.state.unsaved[rulesItem] = next, encode(next)
+	r.sync.Excluder.Store(next)
 }
 
 // extendRules is adoptRules inside a round. It leaves new copies to the next plan, which finds the same renames.
 func (r *run) extendRules(next rules.Set) error {
 	switch {
-	case bytes.Equal(encode(next), encode(r.rules)):
-	case len(r.findOutdated(next)) > 0:
+	case bytes.Equal(encode(next), encode(r.state.rules)):
+	case len(r.state.findOutdated(next)) > 0:
 		return errReplan
 	default:
 		r.saveRules(next)

@@ -34,25 +34,25 @@ func (f *follower) bind(to *destination) error {
 		return nil
 	}
 
-	binding := f.rules.Bind(to.version())
+	binding := f.state.rules.Bind(to.version())
 	if len(binding.Problems) > 0 {
 		return f.copyAgain(to.table, binding.Problems[0].What)
 	}
 
-	to.editor, to.boundTo = binding.NewEditor(f.Rules.Key), to.version()
+	to.editor, to.boundTo = binding.NewEditor(f.sync.Rules.Key), to.version()
 	return nil
 }
 
 // checkRuledChanges ends the round if a migration changes what the rules make of the existing rows.
 func (f *follower) checkRuledChanges(to *destination, changes *db.Difference) error {
-	if !f.rules.IsActive() {
+	if !f.state.rules.IsActive() {
 		return nil
 	}
 
-	switch binding := f.rules.Bind(changes.After); {
+	switch binding := f.state.rules.Bind(changes.After); {
 	case len(binding.Problems) > 0:
 		return f.copyAgain(to.table, binding.Problems[0].What)
-	case !binding.Continues(f.rules.Bind(changes.Before)):
+	case !binding.Continues(f.state.rules.Bind(changes.Before)):
 		return f.copyAgain(to.table, "a column that it filters or masks was altered")
 	}
 

@@ -20,7 +20,7 @@ func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Pla
 	}
 
 	if s.Choices.IsFull() && all.HasFilters() {
-		return nil, s.errHasFilters()
+		return nil, s.Schema().errHasFilters()
 	}
 
 	tables, earlier := versionsOf(placements), known.knownVersions()
@@ -126,13 +126,13 @@ func (s *Sync) checkComputed(ctx context.Context, session db.Session, known *sta
 
 // checkNewTables returns the problems that the rules have with tables that the sync doesn't know yet.
 func (r *run) checkNewTables(ctx context.Context, placements []db.Placement) (problems []db.Problem, err error) {
-	if !r.rules.IsActive() || len(placements) == 0 {
+	if !r.state.rules.IsActive() || len(placements) == 0 {
 		return nil, nil
 	}
 
-	earlier, tables := r.knownVersions(), versionsOf(placements)
+	earlier, tables := r.state.knownVersions(), versionsOf(placements)
 	for _, table := range tables {
-		_, found, err := r.bindRules(ctx, r.rules, earlier[table.ID], table)
+		_, found, err := r.sync.bindRules(ctx, r.state.rules, earlier[table.ID], table)
 		if err != nil {
 			return nil, err
 		}
@@ -142,5 +142,5 @@ func (r *run) checkNewTables(ctx context.Context, placements []db.Placement) (pr
 
 	// The user has chosen the rules for the tables of the first start, and got a warning.
 	tables = slices.DeleteFunc(tables, func(table *db.Table) bool { return len(earlier) == 0 || earlier[table.ID] != nil })
-	return append(problems, r.rules.CheckCopies(tables, append(slices.Collect(maps.Values(earlier)), r.listed...))...), nil
+	return append(problems, r.state.rules.CheckCopies(tables, append(slices.Collect(maps.Values(earlier)), r.listed...))...), nil
 }

@@ -44,11 +44,11 @@ func (g *renameGuard) hold(table *db.Table, rows db.Rows) db.Rows {
 // prepareRules lets the rules reach the tables of the snapshot, and checks them.
 func (c *copier) prepareRules(ctx context.Context) error {
 	r := c.owner
-	if !r.rules.IsActive() {
+	if !r.state.rules.IsActive() {
 		return nil
 	}
 
-	next, err := r.followRenames(ctx, r.rules, "")
+	next, err := r.followRenames(ctx, r.state.rules, "")
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (c *copier) prepareRules(ctx context.Context) error {
 		return errReplan
 	}
 
-	if next, err = r.see(ctx, next, c.snapshot.Tables()); err != nil {
+	if next, err = r.sync.see(ctx, next, c.snapshot.Tables()); err != nil {
 		return err
 	}
 
@@ -65,21 +65,21 @@ func (c *copier) prepareRules(ctx context.Context) error {
 		return err
 	}
 
-	if _, ok := r.Source.(db.Renamer); ok {
-		c.guard.renameReader, c.guard.rules, c.guard.isRenamed = renameReader{sync: r.Sync, position: r.Position}, r.rules, map[db.Name]bool{}
+	if _, ok := r.sync.Source.(db.Renamer); ok {
+		c.guard.renameReader, c.guard.rules, c.guard.isRenamed = renameReader{sync: r.sync, position: r.state.Position}, r.state.rules, map[db.Name]bool{}
 	}
 
 	return r.requireBindings(ctx, c.snapshot.Tables())
 }
 
 func (r *run) requireBindings(ctx context.Context, tables []*db.Table) error {
-	if !r.rules.IsActive() {
+	if !r.state.rules.IsActive() {
 		return nil
 	}
 
-	earlier := r.knownVersions()
+	earlier := r.state.knownVersions()
 	for _, table := range tables {
-		if _, problems, err := r.bindRules(ctx, r.rules, earlier[table.ID], table); err != nil {
+		if _, problems, err := r.sync.bindRules(ctx, r.state.rules, earlier[table.ID], table); err != nil {
 			return err
 		} else if len(problems) > 0 {
 			return stopFor(problems)
@@ -91,5 +91,5 @@ func (r *run) requireBindings(ctx context.Context, tables []*db.Table) error {
 
 // mayStoreRanges is false if the ranges of a copy would have masked values. Only a Surveyor divides pages instead of keys.
 func (r *run) mayStoreRanges(version *db.Table) bool {
-	return r.isSurveyed() || !r.rules.Bind(version).Masks(version.Key...)
+	return r.sync.isSurveyed() || !r.state.rules.Bind(version).Masks(version.Key...)
 }

@@ -8,25 +8,20 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 )
 
-func (s *Sync) errHasFilters() error {
+func (s *Schema) errHasFilters() error {
 	return fault.Permanent(errors.New("a sync with filters can't be finished or given the full schema, since its foreign keys may lack their rows"),
-		"to end it, "+remedy.SyncInTheWay(s.Advice))
-}
-
-func (s *Sync) errHasRules() error {
-	return fault.Permanent(errors.New("a sync with filters or masks can't be switched, since its target lacks data of the source"),
-		"if it has only masks, end it with mqbctl sync finish; otherwise "+remedy.SyncInTheWay(s.Advice))
+		"to end it, "+remedy.SyncInTheWay(s.Store.Advice))
 }
 
 // isMasked also counts the given masks, since the schema is prepared before the target stores them.
-func (s *Sync) isMasked(known *state) bool {
+func (s *Schema) isMasked(known *state) bool {
 	given, _ := s.Rules.Parse() // the check of the rules reports the error
 	return known.rules.HasMasks() || given.HasMasks()
 }
 
 // forMaskedCopy lets the source stay in use. No application moves to a masked copy, so later changes aren't lost.
-// The copy is that of one commit, and can be verified only if no other follows.
-func (s *Sync) forMaskedCopy(with Finishing) Finishing {
+// The copy shows one commit, and can be verified only if no other follows.
+func (f *finishRun) forMaskedCopy(with Finishing) Finishing {
 	verify := with.Verify
 	with.allowsWrites = true
 	with.Verify = func(ctx context.Context) error {
@@ -46,7 +41,7 @@ func (s *Sync) forMaskedCopy(with Finishing) Finishing {
 			}
 		}
 
-		s.Log.Warn("the masked copy is not verified, since its source is still written to")
+		f.Log.Warn("the masked copy is not verified, since its source is still written to")
 		return nil
 	}
 

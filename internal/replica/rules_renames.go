@@ -70,7 +70,7 @@ func (r *renameReader) close() {
 }
 
 func (r *run) followRenames(ctx context.Context, set rules.Set, goal db.Position) (rules.Set, error) {
-	reader := renameReader{sync: r.Sync, position: r.Position}
+	reader := renameReader{sync: r.sync, position: r.state.Position}
 	defer reader.close()
 
 	next, _, err := reader.follow(ctx, set, goal)
@@ -78,38 +78,38 @@ func (r *run) followRenames(ctx context.Context, set rules.Set, goal db.Position
 }
 
 // keepRenamePosition comes before the sync gives up its position.
-func (r *run) keepRenamePosition() {
-	if r.rules.Renamed != "" {
-		r.rules.Renamed = r.renamedUntil(r.rules, r.Position)
-		r.unsaved[rulesItem] = encode(r.rules)
+func (s *Sync) keepRenamePosition(known *state) {
+	if known.rules.Renamed != "" {
+		known.rules.Renamed = s.renamedUntil(known.rules, known.Position)
+		known.unsaved[rulesItem] = encode(known.rules)
 	}
 }
 
 // followStreamedRenames keeps the rules ahead of all changes that have arrived.
 func (f *follower) followStreamedRenames(ctx context.Context) error {
 	stream, ok := f.inbox.stream.(db.RenameStream)
-	if !ok || !f.rules.IsActive() || stream.LastRename() == f.lastRename {
+	if !ok || !f.state.rules.IsActive() || stream.LastRename() == f.lastRename {
 		return nil
 	}
 
 	f.lastRename = stream.LastRename()
-	next, err := f.followRenames(ctx, f.rules, f.lastRename)
+	next, err := f.run.followRenames(ctx, f.state.rules, f.lastRename)
 	if err != nil {
 		return err
 	}
 
 	// The stream has described these changes without the new names of the excluded columns.
-	if !next.ExcludesAs(f.rules) {
+	if !next.ExcludesAs(f.state.rules) {
 		return errReplan
 	}
 
-	return f.extendRules(next)
+	return f.run.extendRules(next)
 }
 
 // followLoggedNames ends the round if a column was added under a hidden name, and renamed before the catalog was
 // read. The next plan lets the rules reach it. numbers is the result of db.Trace.Match.
 func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers []int) error {
-	if !f.rules.MayHide(to.latest) {
+	if !f.state.rules.MayHide(to.latest) {
 		return nil
 	}
 
@@ -119,12 +119,12 @@ func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers 
 
 	for _, column := range to.latest.Columns {
 		at := slices.Index(numbers, column.Number)
-		if at < 0 || names[at] == column.Name || f.rules.Decides(to.latest, &column) ||
+		if at < 0 || names[at] == column.Name || f.state.rules.Decides(to.latest, &column) ||
 			slices.ContainsFunc(known, func(other db.Column) bool { return other.Number == column.Number }) {
 			continue
 		}
 
-		if column.Name = names[at]; f.rules.Hides(former, &column) {
+		if column.Name = names[at]; f.state.rules.Hides(former, &column) {
 			former.Columns = append(former.Columns, column)
 		}
 	}
@@ -133,7 +133,7 @@ func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers 
 		return nil
 	}
 
-	f.formerNames = append(f.formerNames, former)
+	f.findings.formerNames = append(f.findings.formerNames, former)
 
 	return errReplan
 }

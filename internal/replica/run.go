@@ -4,32 +4,21 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/panics"
-	"github.com/mqbridge/mqb/internal/hook"
 )
 
-var (
-	// ErrTakenOver means that another owner has claimed the sync since the last run of this one.
-	ErrTakenOver = errors.New("another process has taken the sync over")
-	// ErrFinished means that the target has become a database of its own.
-	ErrFinished = errors.New("this sync was finished, and the target no longer follows the source")
-
-	errOtherOwner = fault.Permanent(ErrTakenOver, "stop the other process, or pause its route")
-	// errReplan ends a round. The next one begins with what was committed.
-	errReplan = errors.New("the tables have changed")
-)
+// errReplan ends a round. The next one begins with what was committed.
+var errReplan = errors.New("the tables have changed")
 
 // Job describes one run.
 type Job struct {
 	Owner Owner
-	// Yields makes the run end with ErrTakenOver if the last claim was that of another owner.
+	// Yields makes the run end with ErrTakenOver if the last claim was made by another owner.
 	Yields bool
 	// Drains makes the run end when the target has everything that the source had at its start.
 	Drains bool
@@ -43,7 +32,7 @@ type Job struct {
 	CommitGate func() error
 	// OnClaim is called when the run owns the sync.
 	OnClaim func()
-	// OnPlan is called each time the run has compared the tables with those of the source. Before the first call,
+	// OnPlan is called each time the run has compared the tables with the source. Before the first call,
 	// Sync.Status has what an earlier run found.
 	OnPlan func()
 	// OnCommit gets the rows that were copied or changed, and the position unless they are of a copy. Several
@@ -55,10 +44,14 @@ type Job struct {
 
 // run is one term of a sync.
 type run struct {
-	*Sync
-	Job
-	*state
-	session       db.Session
+	sync *Sync
+	job  Job
+	// These are nil until inspect has read the state. state is the same as term.state.
+	state   *state
+	term    *tenure
+	alterer *tableAlterer
+
+	findings      *findings
 	defaultSchema string
 	audit         Audit
 	// server is the db.Site.Server of the source.
@@ -67,23 +60,8 @@ type run struct {
 	isInspected map[db.Name]bool
 
 	// listed has the tables of the last plan, if there are rules.
-	listed []*db.Table
-	// formerNames has columns under names that only the log has shown. See followLoggedNames.
-	formerNames []*db.Table
-	// staleTables has what the last round found out, by the ID of the table.
-	staleTables map[string]string
-	// doubtedTables has those of them that a cascade has outdated, and wholeTables those that need one snapshot, by name.
-	doubtedTables, wholeTables map[db.Name]bool
-	hasCheckedCascades         bool
-	// interruptions has an error for each table that the last copier has given up, by its name.
-	interruptions sync.Map
-	// lastRefusal is the text of the last error for which a round was repeated.
-	lastRefusal     string
-	suspectsIndexes bool
-	// repeats counts the equal rounds since the last progress.
-	repeats map[uint64]int
-	// setbacks has the tables whose copies were outdated before they could be published.
-	setbacks map[db.Name]setback
+	listed             []*db.Table
+	hasCheckedCascades bool
 	// plannedAt is when the tables with problems were last checked, and recheckPace the time until the next check.
 	plannedAt   time.Time
 	recheckPace time.Duration
@@ -92,13 +70,16 @@ type run struct {
 // Run claims the sync, and then copies and follows until ctx ends or something fails. It makes no
 // retries. A later Run continues after the last commit.
 func (s *Sync) Run(ctx context.Context, job Job) error {
-	r := &run{Sync: s, Job: job, staleTables: map[string]string{}, repeats: map[uint64]int{}, setbacks: map[db.Name]setback{}}
-	r.doubtedTables, r.wholeTables = map[db.Name]bool{}, map[db.Name]bool{}
-	defer r.closeSession()
+	r := &run{sync: s, job: job, findings: newFindings()}
+	defer func() {
+		if r.term != nil {
+			r.term.closeSession()
+		}
+	}()
 
 	err := r.claim(ctx)
 	if err == nil {
-		defer r.startAudit(ctx)()
+		defer r.audit.start(ctx, r.term, s.Auditor)()
 	}
 
 	for err == nil {
@@ -106,7 +87,7 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 			break
 		}
 
-		err = r.reload(ctx)
+		err = r.term.reload(ctx)
 	}
 
 	if fault.Classify(err) == fault.ClassGap {
@@ -116,14 +97,8 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 	return r.nameTables(r.advise(ctx, err))
 }
 
-func (r *run) closeSession() {
-	if r.session != nil {
-		_ = r.session.Close()
-	}
-}
-
 func (r *run) claim(ctx context.Context) error {
-	identity, defaultSchema, err := r.Source.Identify(ctx)
+	identity, defaultSchema, err := r.sync.Source.Identify(ctx)
 	if err != nil {
 		return err
 	}
@@ -133,23 +108,27 @@ func (r *run) claim(ctx context.Context) error {
 		return err
 	}
 
-	inspected := r.Slot
-	if err := r.takeUnfinished(ctx); err != nil {
+	inspected := r.state.Slot
+	if err := r.term.takeUnfinished(ctx); err != nil {
 		return err
 	}
 
-	if r.switching.isOpen() && r.switching.ID != r.Owner.ID {
-		r.warnOfFences(ctx, true)
+	if r.state.switching.isOpen() && r.state.switching.ID != r.job.Owner.ID {
+		r.sync.fences().warnOfFences(ctx, r.state, true)
 	}
 
 	// The previous owner may have begun in between, with another source.
-	if r.Slot != inspected {
-		if _, err := r.requireOwnSides(ctx, r.session); err != nil {
+	if r.state.Slot != inspected {
+		if _, err := r.requireOwnSides(ctx, r.term.session); err != nil {
 			return err
 		}
 	}
 
-	if err := r.undoFinalSteps(ctx); err != nil {
+	if len(r.state.undo) > 0 { // the check has seen the target before the undo
+		r.job.IsChecked = false
+	}
+
+	if err := undoFinalSteps(ctx, r.term); err != nil {
 		return err
 	}
 
@@ -161,40 +140,12 @@ func (r *run) claim(ctx context.Context) error {
 		return err
 	}
 
-	return r.allowNullDates(ctx)
-}
-
-// takeTerm begins the next term. From then on, the target refuses the commits of all earlier ones.
-func (r *run) takeTerm(ctx context.Context) (err error) {
-	// A frozen owner may hold the lock of the term, and so may a frozen process that tried to claim it.
-	if err := r.Target.EndSessions(ctx, r.term+1); err != nil {
-		return err
-	}
-
-	if r.session, err = r.Target.Connect(ctx, r.term+1); err != nil {
-		return err
-	}
-
-	// The previous owner may commit until the claim is stored, so the claim itself writes no position.
-	if err := r.session.Commit(ctx, db.Update{Term: r.term, IsClaim: true, Items: map[string][]byte{ownerItem: encode(r.Owner)}}); err != nil {
-		return err
-	}
-
-	r.term++
-	if err := r.Target.EndSessions(ctx, r.term-1); err != nil {
-		return err
-	}
-
-	if r.OnClaim != nil {
-		r.OnClaim()
-	}
-
-	return r.reload(ctx)
+	return r.alterer.allowNullDates(ctx)
 }
 
 // inspect reads the state without disturbing its owner, and decides whether this run may claim it.
 func (r *run) inspect(ctx context.Context) error {
-	session, err := r.Target.Connect(ctx, 0)
+	session, err := r.sync.Target.Connect(ctx, 0)
 	if err != nil {
 		return err
 	}
@@ -204,18 +155,20 @@ func (r *run) inspect(ctx context.Context) error {
 		return err
 	}
 
-	switch last := r.owner; {
-	case r.IsFinished:
-		return r.errAlreadyFinished()
-	case last.ID == r.Owner.ID && last.Epoch > r.Owner.Epoch:
-		return &checkpoint.FencedError{Key: r.Name, Epoch: r.Owner.Epoch, Stored: last.Epoch}
-	case last.ID != r.Owner.ID && r.Yields:
+	r.prepareTerm()
+
+	switch last := r.state.owner; {
+	case r.state.IsFinished:
+		return r.sync.store().errAlreadyFinished()
+	case last.ID == r.job.Owner.ID && last.Epoch > r.job.Owner.Epoch:
+		return &checkpoint.FencedError{Key: r.sync.Name, Epoch: r.job.Owner.Epoch, Stored: last.Epoch}
+	case last.ID != r.job.Owner.ID && r.job.Yields:
 		return errOtherOwner
 	}
 
-	r.applyExclusions(r.rules)
+	r.sync.applyExclusions(r.state.rules)
 	placements, err := r.requireOwnSides(ctx, session)
-	if err != nil || r.Position != "" {
+	if err != nil || r.state.Position != "" {
 		return err
 	}
 
@@ -229,8 +182,8 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 
 	grave, err := r.findProblems(ctx, session, placements)
-	if err == nil && len(grave) == 0 && !r.IsChecked {
-		grave, err = r.checkSchema(ctx, session, r.state)
+	if err == nil && len(grave) == 0 && !r.job.IsChecked {
+		grave, err = r.sync.Schema().checkSchema(ctx, session, r.state)
 		grave = slices.DeleteFunc(grave, func(problem db.Problem) bool { return problem.IsWarning })
 	}
 
@@ -248,10 +201,19 @@ func (r *run) inspect(ctx context.Context) error {
 	return fault.Permanent(&ProblemsError{grave}, "")
 }
 
+func (r *run) prepareTerm() {
+	s, job := r.sync, r.job
+	r.term = s.store().newTerm(r.state, termClaim{Owner: job.Owner, Gate: job.Gate, CommitGate: job.CommitGate, OnClaim: job.OnClaim, OnCommit: job.OnCommit})
+	r.alterer = &tableAlterer{Term: r.term, Target: s.Target, Choices: s.Choices, Rules: s.Rules, Log: s.Log, Compare: s.compare, OnAlter: r.audit.interrupt}
+}
+
+// place returns the name of a table in the target.
+func (r *run) place(table *db.Table) db.Name { return r.sync.place(table, r.defaultSchema) }
+
 // hasJustPassed reports whether the last Check has found no problem with the same tables. Only one run relies on that.
 func (r *run) hasJustPassed(placements []db.Placement) bool {
-	passed := r.passed.Swap(nil)
-	return r.IsChecked && passed != nil && slices.EqualFunc(*passed, placements, func(a, b db.Placement) bool {
+	passed := r.sync.passed.Swap(nil)
+	return r.job.IsChecked && passed != nil && slices.EqualFunc(*passed, placements, func(a, b db.Placement) bool {
 		return a.Name == b.Name && a.From.Storage == b.From.Storage && db.HasSameColumns(a.From, b.From)
 	})
 }
@@ -263,29 +225,29 @@ func (r *run) requireOwnSides(ctx context.Context, session db.Session) (tables [
 		purpose = toStartOver
 	}
 
-	if r.Position != "" && purpose == toContinue {
-		tables = r.ownedTables(r.state)
-	} else if tables, err = r.Placements(ctx); err != nil {
+	if r.state.Position != "" && purpose == toContinue {
+		tables = r.sync.sides().ownedTables(r.state)
+	} else if tables, err = r.sync.Placements(ctx); err != nil {
 		return nil, err
 	}
 
-	found, err := r.requireSides(ctx, session, r.state, tables, purpose)
+	found, err := r.sync.sides().requireSides(ctx, session, r.state, tables, purpose)
 	if err != nil {
 		return nil, err
 	}
 
 	r.server = found.source.Server
-	return tables, r.proveRelated(ctx, found)
+	return tables, r.sync.sides().proveRelated(ctx, found)
 }
 
 // findProblems logs the warnings about some tables, and returns their other problems.
 func (r *run) findProblems(ctx context.Context, session db.Session, placements []db.Placement) (grave []db.Problem, err error) {
-	problems, err := r.check(ctx, session, r.state, placements)
+	problems, err := r.sync.check(ctx, session, r.state, placements)
 	for _, problem := range problems {
 		if !problem.IsWarning {
 			grave = append(grave, problem)
-		} else if !r.IsChecked || r.Position != "" {
-			r.Log.Warn(problem.What, "fix", problem.Fix)
+		} else if !r.job.IsChecked || r.state.Position != "" {
+			r.sync.Log.Warn(problem.What, "fix", problem.Fix)
 		}
 	}
 
@@ -294,8 +256,8 @@ func (r *run) findProblems(ctx context.Context, session db.Session, placements [
 
 // startsOver reports whether an operator has asked for a new start: with a request, or with a reset of the route.
 func (r *run) startsOver() bool {
-	isReset := r.Route == r.Owner.ID && r.Series != r.Owner.Series
-	return isReset || r.nextIntent() == toStartOver
+	isReset := r.state.Route == r.job.Owner.ID && r.state.Series != r.job.Owner.Series
+	return isReset || nextIntent(r.state) == toStartOver
 }
 
 // begin stores the name of the slot before the source creates it.
@@ -305,7 +267,7 @@ func (r *run) begin(ctx context.Context, identity string) error {
 	}
 
 	if r.startsOver() {
-		r.warnOfMissingSlot(ctx)
+		r.sync.warnOfMissingSlot(ctx, r.state)
 		r.startOver()
 	}
 
@@ -313,86 +275,28 @@ func (r *run) begin(ctx context.Context, identity string) error {
 		return err
 	}
 
-	if r.Position == "" {
+	if r.state.Position == "" {
 		r.renameSlot()
 	}
 
-	r.Format, r.Identity, r.Server, r.Route, r.Series = format, identity, r.server, r.Owner.ID, r.Owner.Series
+	r.state.Format, r.state.Identity, r.state.Server, r.state.Route, r.state.Series = format, identity, r.server, r.job.Owner.ID, r.job.Owner.Series
 	switch {
-	case r.rules.HasReplacements():
-		r.Format = replacingFormat
-	case r.rules.HasExclusions():
-		r.Format = excludingFormat
-	case r.rules.IsActive():
-		r.Format = ruledFormat
+	case r.state.rules.HasReplacements():
+		r.state.Format = replacingFormat
+	case r.state.rules.HasExclusions():
+		r.state.Format = excludingFormat
+	case r.state.rules.IsActive():
+		r.state.Format = ruledFormat
 	}
 
-	scope := r.Scope
-	scope.Selection.ExcludedColumns = r.rules.ExcludedPatterns()
-	r.unsaved[scopeItem] = encode(scope)
+	scope := r.sync.Scope
+	scope.Selection.ExcludedColumns = r.state.rules.ExcludedPatterns()
+	r.state.unsaved[scopeItem] = encode(scope)
 
 	return r.commitProven(ctx)
 }
 
-// connect opens another session of this term. A later owner ends the sessions that exist when it has claimed the
-// sync, and the comparison finds those that came afterwards. That fences the steps that no rollback undoes.
-func (r *run) connect(ctx context.Context, term uint64) (db.Session, error) {
-	session, err := r.Target.Connect(ctx, term)
-	if err != nil {
-		return nil, err
-	}
-
-	stored, _, err := session.State(ctx, ownerItem)
-	if err == nil && stored != term {
-		err = &checkpoint.FencedError{Key: r.Name, Epoch: term, Stored: stored}
-	}
-
-	if err != nil {
-		_ = session.Close()
-		return nil, err
-	}
-
-	return session, nil
-}
-
-// reload forgets everything that wasn't committed.
-func (r *run) reload(ctx context.Context) error {
-	if err := r.session.Rollback(ctx); err != nil {
-		return err
-	}
-
-	loaded, err := loadState(ctx, r.session)
-	if err != nil {
-		return err
-	}
-
-	if loaded.term != r.term {
-		return &checkpoint.FencedError{Key: r.Name, Epoch: r.term, Stored: loaded.term}
-	}
-
-	r.state = loaded
-	r.applyExclusions(r.rules)
-
-	return nil
-}
-
-func (r *run) checkGate() error {
-	if r.Gate == nil {
-		return nil
-	}
-
-	return r.Gate()
-}
-
-func (r *run) checkCommitGate() error {
-	if r.CommitGate == nil {
-		return r.checkGate()
-	}
-
-	return r.CommitGate()
-}
-
-// CheckOwner returns nil if the last claim was that of owner. It may be called beside Run.
+// CheckOwner returns nil if the last claim was made by owner. It may be called beside Run.
 func (s *Sync) CheckOwner(ctx context.Context, owner Owner) error {
 	session, err := s.Target.Connect(ctx, 0)
 	if err != nil {
@@ -408,36 +312,6 @@ func (s *Sync) CheckOwner(ctx context.Context, owner Owner) error {
 	return err
 }
 
-// commitIn commits a session of this term.
-func (r *run) commitIn(ctx context.Context, session db.Session, term uint64, items map[string][]byte) error {
-	if err := r.checkCommitGate(); err != nil {
-		return err
-	}
-
-	// The process can be paused for any time after the gate. Only the comparison inside the commit fences it.
-	hook.At("sync.before-commit")
-	watch := cause.WatchOf(ctx)
-	watch.Begin()
-	defer watch.End()
-
-	return cause.At(cause.Output, session.Commit(ctx, db.Update{Term: term, Items: items}))
-}
-
-// commit commits the writes of the run's own session, with the state.
-func (r *run) commit(ctx context.Context, rows int64) error {
-	r.unsaved[headItem] = encode(r.head)
-	if err := r.commitIn(ctx, r.session, r.term, r.unsaved); err != nil {
-		return err
-	}
-
-	clear(r.unsaved)
-	if r.OnCommit != nil {
-		r.OnCommit(rows, r.Position)
-	}
-
-	return nil
-}
-
 // runRound copies or follows until the set of tables changes.
 func (r *run) runRound(ctx context.Context) error {
 	pending, err := r.plan(ctx)
@@ -445,8 +319,8 @@ func (r *run) runRound(ctx context.Context) error {
 		return err
 	}
 
-	if r.OnPlan != nil {
-		r.OnPlan()
+	if r.job.OnPlan != nil {
+		r.job.OnPlan()
 	}
 
 	if len(pending) == 0 {
@@ -458,9 +332,9 @@ func (r *run) runRound(ctx context.Context) error {
 		return err
 	}
 
-	if r.SetUnresumable != nil && copier.hasUnresumableTable() {
-		r.SetUnresumable(true)
-		defer r.SetUnresumable(false)
+	if r.job.SetUnresumable != nil && copier.hasUnresumableTable() {
+		r.job.SetUnresumable(true)
+		defer r.job.SetUnresumable(false)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -475,9 +349,9 @@ func (r *run) runRound(ctx context.Context) error {
 		copyErr = copier.run(ctx)
 	}()
 
-	if r.has((*tableState).isFollowed) && !r.has(isAwaited) {
+	if r.state.has((*tableState).isFollowed) && !r.state.has(isAwaited) {
 		if err = r.follow(ctx, copied); errors.Is(err, errReplan) {
-			err = r.session.Rollback(ctx) // the copy may need its locks
+			err = r.term.session.Rollback(ctx) // the copy may need its locks
 		}
 	}
 

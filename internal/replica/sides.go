@@ -26,6 +26,14 @@ const (
 	toEnd
 )
 
+// sidesChecker decides whether a sync may use its source, and write tables of its target.
+type sidesChecker struct {
+	Source    db.Source
+	Name      string
+	Selection db.Selection
+	Advice    remedy.Sync
+}
+
 // sides says who the source and the target are, and why some tables must not be written.
 type sides struct {
 	intent intent
@@ -38,19 +46,19 @@ type sides struct {
 
 // establishSides comes before the first write of each command. It changes nothing. A foreign source is an error,
 // and all else is a conflict of some tables.
-func (s *Sync) establishSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (_ *sides, err error) {
+func (c sidesChecker) establishSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (_ *sides, err error) {
 	found := &sides{intent: purpose, known: known, source: &side{}, target: &side{}, conflicts: map[db.Name]conflict{}}
-	if found.likeness, err = s.recognizeSource(ctx, known, purpose); err != nil {
+	if found.likeness, err = c.recognizeSource(ctx, known, purpose); err != nil {
 		return nil, err
 	}
 
-	source, isSourceKnown := s.Source.(db.Locator)
+	source, isSourceKnown := c.Source.(db.Locator)
 	target, isTargetKnown := session.(db.Locator)
 	if !isSourceKnown || !isTargetKnown {
 		return found, nil
 	}
 
-	if err := found.read(ctx, source, target, s.Name, tables); err != nil {
+	if err := found.read(ctx, source, target, c.Name, tables); err != nil {
 		return nil, err
 	}
 
@@ -58,20 +66,20 @@ func (s *Sync) establishSides(ctx context.Context, session db.Session, known *st
 		return found, err
 	}
 
-	return found, found.findWipes(ctx, s.Source, session, tables)
+	return found, found.findWipes(ctx, c.Source, session, tables)
 }
 
-func (s *Sync) recognizeSource(ctx context.Context, known *state, purpose intent) (db.Likeness, error) {
+func (c sidesChecker) recognizeSource(ctx context.Context, known *state, purpose intent) (db.Likeness, error) {
 	if known.Identity == "" || known.IsFinished {
 		return db.Foreign, nil
 	}
 
-	identity, _, err := s.Source.Identify(ctx)
+	identity, _, err := c.Source.Identify(ctx)
 	if err != nil {
 		return db.Foreign, err
 	}
 
-	likeness, err := recognize(ctx, s.Source, identity, known.head, known.tables)
+	likeness, err := recognize(ctx, c.Source, identity, known.head, known.tables)
 	if err != nil || likeness != db.Foreign || purpose == toStartOver {
 		return likeness, err
 	}
@@ -80,17 +88,17 @@ func (s *Sync) recognizeSource(ctx context.Context, known *state, purpose intent
 		identity = "on another server"
 	}
 
-	hint := remedy.SyncSourceReplaced(s.Advice)
+	hint := remedy.SyncSourceReplaced(c.Advice)
 	if purpose == toEnd {
-		hint = remedy.SyncSourceGone(s.Advice)
+		hint = remedy.SyncSourceGone(c.Advice)
 	}
 
 	return likeness, &fault.Error{Class: fault.ClassForeign, Err: fmt.Errorf("the target follows %s, and the source is %s", known.Identity, identity), Hint: hint}
 }
 
-// proveRelated returns an error if the source only resembles that of the sync, and its log doesn't have the position.
-func (s *Sync) proveRelated(ctx context.Context, found *sides) (err error) {
-	inspector, ok := s.Source.(db.Inspector)
+// proveRelated returns an error if the source only resembles the sync's own, and its log doesn't have the position.
+func (c sidesChecker) proveRelated(ctx context.Context, found *sides) (err error) {
+	inspector, ok := c.Source.(db.Inspector)
 	switch known := found.known; {
 	case !ok || found.likeness != db.Related || found.intent == toStartOver:
 	case known.Position != "":
@@ -142,8 +150,8 @@ func (s *sides) waitsAlone(table db.Placement) bool {
 }
 
 // requireSides is establishSides for a command that a conflict stops.
-func (s *Sync) requireSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (*sides, error) {
-	found, err := s.establishSides(ctx, session, known, tables, purpose)
+func (c sidesChecker) requireSides(ctx context.Context, session db.Session, known *state, tables []db.Placement, purpose intent) (*sides, error) {
+	found, err := c.establishSides(ctx, session, known, tables, purpose)
 	if err != nil {
 		return nil, err
 	}
@@ -165,63 +173,18 @@ func stopFor(problems []db.Problem) error {
 }
 
 // ownedTables returns the published tables that are still selected.
-func (s *Sync) ownedTables(known *state) []db.Placement {
+func (c sidesChecker) ownedTables(known *state) []db.Placement {
 	tables := known.sorted(func(table *tableState) bool {
-		return table.Live != nil && !table.IsGone && s.Selection.HasTable(table.Live.Name)
+		return table.Live != nil && !table.IsGone && c.Selection.HasTable(table.Live.Name)
 	})
 	return lists.Map(tables, func(table *tableState) db.Placement { return db.Placement{From: table.Live, Name: table.Name} })
 }
 
-// nextIntent is that of the next run.
-func (s *state) nextIntent() intent {
-	if s.request.StartsOver && s.request.ID != s.Request {
+// nextIntent returns what the next run is going to do.
+func nextIntent(known *state) intent {
+	if known.request.StartsOver && known.request.ID != known.Request {
 		return toStartOver
 	}
 
 	return toContinue
-}
-
-// checkSidesFirst checks only the tables that the sync may write, so that no problem advises to overwrite the others.
-// Once the sync has begun, a new table stops only itself.
-func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *state, tables []db.Placement) ([]db.Problem, error) {
-	found, err := s.establishSides(ctx, session, known, tables, known.nextIntent())
-	if err != nil {
-		return nil, err
-	}
-
-	var free []db.Placement
-	conflicts := found.problems(tables)
-	for _, table := range tables {
-		if _, hasConflict := found.conflicts[table.Name]; !hasConflict {
-			free = append(free, table)
-		} else if !found.waitsAlone(table) {
-			return conflicts, nil
-		}
-	}
-
-	for i := range conflicts {
-		conflicts[i].IsWarning = true
-	}
-
-	problems, err := s.checkTables(ctx, session, known, free)
-	return slices.Concat(conflicts, db.InSource(found.source.unread), found.target.unread, problems), err
-}
-
-// CheckRepair returns an error unless the rows of some tables may be made equal to those of the source.
-func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.Placement) error {
-	known, err := loadState(ctx, session)
-	if err != nil {
-		return err
-	}
-
-	found, err := s.requireSides(ctx, session, known, tables, toRepair)
-	if err != nil {
-		return err
-	}
-
-	for _, warning := range slices.Concat(found.source.unread, found.target.unread) {
-		s.Log.Warn(warning.What, "fix", warning.Fix)
-	}
-
-	return s.proveRelated(ctx, found)
 }

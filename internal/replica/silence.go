@@ -27,25 +27,25 @@ func (f Finishing) requireSilence(ctx context.Context) error {
 }
 
 // requireSilentLog is requireSilence after the final steps, when the target can't take changes. It only reads the log.
-func (r *run) requireSilentLog(ctx context.Context, with Finishing) error {
-	goal, err := r.Source.Now(ctx)
-	if err != nil || with.allowsWrites || r.Source.HasReached(r.Position, goal) {
+func (f *finishRun) requireSilentLog(ctx context.Context, term *tenure, with Finishing) error {
+	goal, err := f.Source.Now(ctx)
+	if err != nil || with.allowsWrites || f.Source.HasReached(term.state.Position, goal) {
 		return err
 	}
 
-	stream, err := r.Source.Follow(ctx, r.Slot, r.Position)
+	stream, err := f.Source.Follow(ctx, term.state.Slot, term.state.Position)
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
 
-	followed := r.followedByID()
+	followed := term.state.followedByID()
 	for {
 		switch event, err := stream.Next(ctx); {
 		case err != nil:
 			return err
 		case event.Kind == db.EventCommit:
-			if r.Source.HasReached(db.Position(event.Position), goal) {
+			if f.Source.HasReached(db.Position(event.Position), goal) {
 				return nil
 			}
 		case event.Kind != db.EventAltered && followed[event.Table.ID] != nil:

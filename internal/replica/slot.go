@@ -20,36 +20,36 @@ const (
 )
 
 func (r *run) renameSlot() {
-	if r.Slot != "" {
-		r.FormerSlots = append(r.FormerSlots, r.Slot)
+	if r.state.Slot != "" {
+		r.state.FormerSlots = append(r.state.FormerSlots, r.state.Slot)
 	}
 
-	r.Slot = r.slotPrefix() + strings.ToLower(rand.Text()[:8])
+	r.state.Slot = r.sync.slotPrefix() + strings.ToLower(rand.Text()[:8])
 }
 
-func (r *run) releaseFormerSlots(ctx context.Context) error {
-	for _, slot := range r.FormerSlots {
-		if err := r.Source.Release(ctx, slot); err != nil {
+func (s *Sync) releaseFormerSlots(ctx context.Context, term *tenure) error {
+	for _, slot := range term.state.FormerSlots {
+		if err := s.Source.Release(ctx, slot); err != nil {
 			return err
 		}
 	}
 
-	if len(r.FormerSlots) <= keptSlotNames {
+	if len(term.state.FormerSlots) <= keptSlotNames {
 		return nil
 	}
 
-	r.FormerSlots = r.FormerSlots[len(r.FormerSlots)-keptSlotNames:]
-	return r.commit(ctx, 0)
+	term.state.FormerSlots = term.state.FormerSlots[len(term.state.FormerSlots)-keptSlotNames:]
+	return term.commit(ctx, 0)
 }
 
 // warnOfMissingSlot comes before the sync gives its slot up. That may be in an earlier source, or in the original of a clone.
-func (r *run) warnOfMissingSlot(ctx context.Context) {
-	if _, hasSlots := r.Source.(db.Retainer); !hasSlots || r.Position == "" || r.IsFinished {
+func (s *Sync) warnOfMissingSlot(ctx context.Context, known *state) {
+	if _, hasSlots := s.Source.(db.Retainer); !hasSlots || known.Position == "" || known.IsFinished {
 		return
 	}
 
-	if bytes, err := r.MeasureSlot(ctx, r.Slot); err == nil && bytes < 0 {
-		r.Log.Warn("this source doesn't have the sync's slot; if another server has it, drop it there", "slot", r.Slot)
+	if bytes, err := s.MeasureSlot(ctx, known.Slot); err == nil && bytes < 0 {
+		s.Log.Warn("this source doesn't have the sync's slot; if another server has it, drop it there", "slot", known.Slot)
 	}
 }
 
@@ -73,12 +73,12 @@ func (r *run) capture(ctx context.Context, placements []db.Placement) error {
 		return err
 	}
 
-	if err := r.releaseFormerSlots(ctx); err != nil {
+	if err := r.sync.releaseFormerSlots(ctx, r.term); err != nil {
 		return err
 	}
 
-	if r.Position != "" {
-		return r.Source.Capture(ctx, r.Slot, tables)
+	if r.state.Position != "" {
+		return r.sync.Source.Capture(ctx, r.state.Slot, tables)
 	}
 
 	err := r.createSlot(ctx, tables)
@@ -90,21 +90,21 @@ func (r *run) capture(ctx context.Context, placements []db.Placement) error {
 }
 
 func (r *run) createSlot(ctx context.Context, tables []*db.Table) (err error) {
-	if err := r.Source.Capture(ctx, r.Slot, tables); err != nil {
+	if err := r.sync.Source.Capture(ctx, r.state.Slot, tables); err != nil {
 		return err
 	}
 
-	log := r.Log
+	log := r.sync.Log
 	slow := time.AfterFunc(10*time.Second, func() {
 		log.Warn("the source has not begun to keep its log yet; it waits for transactions that are still open")
 	})
 	defer slow.Stop()
 
-	if r.Position, err = r.Source.Start(ctx, r.Slot); err != nil {
+	if r.state.Position, err = r.sync.Source.Start(ctx, r.state.Slot); err != nil {
 		return err
 	}
 
-	r.Evidence = ""
+	r.state.Evidence = ""
 	return r.commitProven(ctx)
 }
 
@@ -114,18 +114,18 @@ func (r *run) releaseIfAbandoned(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpTimeout)
 	defer cancel()
 
-	session, err := r.Target.Connect(ctx, 0)
+	session, err := r.sync.Target.Connect(ctx, 0)
 	if err != nil {
 		return
 	}
 	defer session.Close()
 
 	stored, err := loadState(ctx, session, headItem)
-	if err != nil || stored.Slot == r.Slot && !stored.IsFinished {
+	if err != nil || stored.Slot == r.state.Slot && !stored.IsFinished {
 		return
 	}
 
-	if err := r.Source.Release(ctx, r.Slot); err != nil {
-		r.Log.Warn("the source may keep a slot that nobody reads (drop it)", "slot", r.Slot, "error", err)
+	if err := r.sync.Source.Release(ctx, r.state.Slot); err != nil {
+		r.sync.Log.Warn("the source may keep a slot that nobody reads (drop it)", "slot", r.state.Slot, "error", err)
 	}
 }

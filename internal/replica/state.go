@@ -161,6 +161,9 @@ type copyState struct {
 func (t *tableState) isFollowed() bool { return t.Live != nil && t.Stale == "" && !t.IsGone }
 func (t *tableState) isLoaded() bool   { return t.copy != nil && t.copy.IsLoaded }
 
+// isSettled reports whether the source still has the table, and no copy of it is due or under way.
+func (t *tableState) isSettled() bool { return !t.IsGone && !t.NeedsCopy && t.copy == nil }
+
 func (t *tableState) hash() string {
 	sum := xxh3.HashString128(t.Name.Schema + "\x00" + t.Name.Table)
 	return fmt.Sprintf("%016x%08x", sum.Hi, uint32(sum.Lo))

@@ -46,7 +46,7 @@ type traced struct {
 }
 
 func (f *follower) beginSurvey(ctx context.Context) error {
-	source, ok := f.Source.(db.Surveyor)
+	source, ok := f.sync.Source.(db.Surveyor)
 	if !ok {
 		return nil
 	}
@@ -89,16 +89,16 @@ func (f *follower) surveyCatalog(ctx context.Context) error {
 		}
 	}
 
-	if s.tables, err = f.listTables(ctx); err != nil {
+	if s.tables, err = f.sync.listTables(ctx); err != nil {
 		return err
 	}
 
-	next, err := f.see(ctx, f.rules, s.tables)
+	next, err := f.sync.see(ctx, f.state.rules, s.tables)
 	if err != nil {
 		return err
 	}
 
-	if err := f.extendRules(next); err != nil {
+	if err := f.run.extendRules(next); err != nil {
 		return err
 	}
 
@@ -110,7 +110,7 @@ func (f *follower) surveyCatalog(ctx context.Context) error {
 	}
 
 	if s.needsMark {
-		if s.mark, err = f.Source.Now(ctx); err != nil {
+		if s.mark, err = f.sync.Source.Now(ctx); err != nil {
 			return err
 		}
 
@@ -125,9 +125,9 @@ func (f *follower) compareCatalog(ctx context.Context) error {
 	byID, byName := map[string]*db.Table{}, map[db.Name]*db.Table{}
 	hasReturned := false
 	for _, version := range f.survey.tables {
-		name := f.place(version, f.defaultSchema)
+		name := f.run.place(version)
 		byID[version.ID], byName[name] = version, version
-		hasReturned = hasReturned || f.tables[name] != nil && f.tables[name].IsGone
+		hasReturned = hasReturned || f.state.tables[name] != nil && f.state.tables[name].IsGone
 	}
 
 	for _, to := range f.destinations {
@@ -145,7 +145,7 @@ func (f *follower) compareCatalog(ctx context.Context) error {
 		}
 	}
 
-	if len(f.staleTables) > 0 || hasReturned {
+	if len(f.findings.staleTables) > 0 || hasReturned {
 		return errReplan
 	}
 
@@ -163,7 +163,7 @@ func (f *follower) advance(ctx context.Context, to *destination, present *db.Tab
 	changes := db.Diff(*stored, present)
 	if changes.Rewrite != "" {
 		doubt = changes.Rewrite
-	} else if changes.Before.Name != present.Name && !f.canRename(to.table.tableState, present) {
+	} else if changes.Before.Name != present.Name && !f.run.canRename(to.table.tableState, present) {
 		doubt = "it was renamed to " + present.Name.String()
 	}
 
@@ -182,7 +182,7 @@ func (f *follower) advance(ctx context.Context, to *destination, present *db.Tab
 	f.markUnsettled(to, isAltered)
 
 	isRenamed := len(changes.Renamed) > 0 || changes.Before.Name != present.Name
-	if isRenamed && f.Target.Traits().AltersInTransaction || len(to.removed) > 0 {
+	if isRenamed && f.sync.Target.Traits().AltersInTransaction || len(to.removed) > 0 {
 		f.survey.isStrict = true
 	}
 
@@ -200,7 +200,7 @@ func (f *follower) markUnsettled(to *destination, isAltered bool) {
 // prepareUnsettled takes the steps that must come before the next change.
 func (f *follower) prepareUnsettled(ctx context.Context) error {
 	isPending := func(to *destination) bool { return to.pending != nil && !to.pending.IsEmpty() }
-	if !f.Target.Traits().AltersInTransaction && slices.ContainsFunc(f.survey.unsettled, isPending) {
+	if !f.sync.Target.Traits().AltersInTransaction && slices.ContainsFunc(f.survey.unsettled, isPending) {
 		if len(f.touched) > 0 {
 			return errReplan // the next round surveys before it writes
 		}
@@ -209,7 +209,7 @@ func (f *follower) prepareUnsettled(ctx context.Context) error {
 			return err
 		}
 
-		if err := f.commit(ctx, 0); err != nil {
+		if err := f.term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -250,7 +250,7 @@ func (f *follower) adoptPending(ctx context.Context, destinations ...*destinatio
 // settle is called between two transactions of the source. It reports whether the target may commit there.
 func (f *follower) settle(ctx context.Context) (mayCommit bool, err error) {
 	s := &f.survey
-	isEarly := s.mark != "" && !f.Source.HasReached(f.reached, s.mark)
+	isEarly := s.mark != "" && !f.sync.Source.HasReached(f.reached, s.mark)
 	if isEarly && (s.isStrict || f.waits || s.heldBytes < maxHeldBytes) {
 		return false, nil
 	}

@@ -11,7 +11,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
 // One commit of the target decides a switch: the one that marks the sync as finished. The source's fence is sealed
@@ -56,14 +58,33 @@ type switchState struct {
 
 func (s switchState) isOpen() bool { return s.ID != "" && !s.IsDecided }
 
+// switchRun moves the applications of a sync's source to its target.
+type switchRun struct {
+	Source db.Source
+	Store  store
+	Sides  sidesChecker
+	Schema *Schema
+	Fences *switchFences
+
+	Scope    Scope
+	Choices  db.Choices
+	Rules    rules.Settings
+	Excluder *rules.Excluder
+
+	// Follow runs the sync as an owner that yields, until it has all that the source has when drainsAfter is closed.
+	Follow func(ctx context.Context, owner Owner, drainsAfter <-chan struct{}) error
+	// End removes a sync that is marked as finished from both sides.
+	End func(context.Context) error
+}
+
 // attempt is one try to switch.
 type attempt struct {
-	*Sync
-	Switching
-	switchState
-	fence db.WriteFence
+	switcher *switchRun
+	with     Switching
+	item     switchState
+	fence    db.WriteFence
 	// opposite is nil without Reverses.
-	opposite *Sync
+	opposite *oppositeSync
 	pausedAt time.Time
 	// hasBegun means that the commit with the item was sent, and mayBeDecided that the deciding one was.
 	hasBegun, mayBeDecided bool
@@ -71,9 +92,9 @@ type attempt struct {
 
 // Switch is Finish for applications that keep running: it fences the source against their writes. It first completes
 // or undoes an earlier call that was interrupted. After an attempt has begun, a failure is a *SwitchError.
-func (s *Sync) Switch(ctx context.Context, with Switching) error {
-	a := &attempt{Sync: s, Switching: with, switchState: switchState{ID: strings.ToLower(rand.Text()[:8])}}
-	isFinished, err := s.undoEarlierSwitch(ctx)
+func (s *switchRun) Switch(ctx context.Context, with Switching) error {
+	a := &attempt{switcher: s, with: with, item: switchState{ID: strings.ToLower(rand.Text()[:8])}}
+	isFinished, err := s.Fences.undoEarlierSwitch(ctx)
 	if err == nil && !isFinished {
 		err = a.decide(ctx)
 	}
@@ -83,7 +104,7 @@ func (s *Sync) Switch(ctx context.Context, with Switching) error {
 	}
 
 	// No side may take writes now, so an interrupt must not stop this.
-	if err := s.insistWithState(ctx, a.announce); err != nil {
+	if err := s.Fences.insistWithState(ctx, a.announce); err != nil {
 		if errors.Is(err, ErrFinished) {
 			return err
 		}
@@ -92,7 +113,7 @@ func (s *Sync) Switch(ctx context.Context, with Switching) error {
 	}
 
 	hook.At("switch.after-ready")
-	if err := s.endFinished(ctx); err != nil {
+	if err := s.End(ctx); err != nil {
 		return &SwitchError{Err: err, Outcome: "the target is ready, but the source may still have the slot; run the same command again"}
 	}
 
@@ -101,30 +122,30 @@ func (s *Sync) Switch(ctx context.Context, with Switching) error {
 
 // decide returns nil if the target has taken over.
 func (a *attempt) decide(ctx context.Context) (err error) {
-	if a.Reverses {
-		if a.opposite, err = a.OpenOpposite(""); err != nil {
+	if a.with.Reverses {
+		if a.opposite, err = a.switcher.Fences.OpenOpposite(""); err != nil {
 			return err
 		}
 
 		defer a.opposite.Close()
 
-		a.Reverse = a.opposite.Name
+		a.item.Reverse = a.opposite.Name
 	}
 
-	if err := a.withState(ctx, func(session db.Session, known *state) error { return a.checkSwitch(ctx, session, known) }); err != nil {
+	if err := a.switcher.Store.withState(ctx, func(session db.Session, known *state) error { return a.checkSwitch(ctx, session, known) }); err != nil {
 		return err
 	}
 
-	if err := a.Prepare(ctx, a.OnStep); err != nil {
+	if err := a.switcher.Schema.Prepare(ctx, a.with.OnStep); err != nil {
 		return err
 	}
 
-	a.OnPhase("catching up; this takes the sync over if it runs elsewhere")
-	if _, err := a.Drain(ctx); err != nil {
+	a.with.OnPhase("catching up; this takes the sync over if it runs elsewhere")
+	if _, err := a.with.Drain(ctx); err != nil {
 		return err
 	}
 
-	if err = a.withTermOf(ctx, Job{Owner: Owner{ID: a.ID}}, func(r *run) error { return a.prepareTarget(ctx, r) }); err == nil {
+	if err = a.switcher.Store.withTermOf(ctx, termClaim{Owner: Owner{ID: a.item.ID}}, func(term *tenure) error { return a.prepareTarget(ctx, term) }); err == nil {
 		err = a.followAndPause(ctx)
 	}
 
@@ -138,25 +159,25 @@ func (a *attempt) decide(ctx context.Context) (err error) {
 // checkSwitch changes nothing, and disturbs no running sync.
 func (a *attempt) checkSwitch(ctx context.Context, session db.Session, known *state) error {
 	if known.rules.EditsRows() {
-		return a.errHasRules()
+		return a.switcher.errHasRules()
 	}
 
-	_, canFence := a.Source.(db.Switcher)
+	_, canFence := a.switcher.Source.(db.Switcher)
 	if _, canStandBy := session.(db.Standby); !canFence || !canStandBy {
 		return fault.Permanent(errors.New("a switch is only possible within PostgreSQL"), "stop the applications, and run mqbctl sync finish")
 	}
 
-	if _, err := a.requireSides(ctx, session, known, a.ownedTables(known), known.nextIntent()); err != nil {
+	if _, err := a.switcher.Sides.requireSides(ctx, session, known, a.switcher.Sides.ownedTables(known), nextIntent(known)); err != nil {
 		return err
 	}
 
-	a.applyExclusions(known.rules)
-	placements, err := a.Placements(ctx)
+	a.switcher.Store.applyExclusions(known.rules)
+	placements, err := a.switcher.Schema.Placements(ctx)
 	if err != nil {
 		return err
 	}
 
-	a.fence = a.fenceOf(a.switchState)
+	a.fence = fenceOf(a.switcher.Source, a.item)
 	problems, fenceErr := a.fence.Check(ctx)
 	ofReverse, reverseErr := a.checkReverse(ctx, session, placements)
 	if err := cmp.Or(fenceErr, reverseErr, stopFor(slices.Concat(problems, findPartial(placements), ofReverse))); err != nil {
@@ -168,7 +189,7 @@ func (a *attempt) checkSwitch(ctx context.Context, session db.Session, known *st
 		return err
 	}
 
-	return a.requirePlanned(ctx, session, known, a.Finishing)
+	return a.switcher.Schema.requirePlanned(ctx, session, known, a.with.Finishing)
 }
 
 // findPartial returns a problem for each table that would lose changes.
@@ -183,23 +204,23 @@ func findPartial(tables []db.Placement) (problems db.Problems) {
 }
 
 // prepareTarget stores the attempt, and does the slow work on the target.
-func (a *attempt) prepareTarget(ctx context.Context, r *run) error {
-	if r.switching.isOpen() {
+func (a *attempt) prepareTarget(ctx context.Context, term *tenure) error {
+	if term.state.switching.isOpen() {
 		return errOtherOwner
 	}
 
-	a.hasBegun, r.unsaved[switchItem] = true, encode(a.switchState)
-	if err := r.commit(ctx, 0); err != nil {
+	a.hasBegun, term.state.unsaved[switchItem] = true, encode(a.item)
+	if err := term.commit(ctx, 0); err != nil {
 		return err
 	}
 
-	a.OnPhase("completing the schema and the statistics of the target")
-	if err := r.buildSchema(ctx, a.Finishing); err != nil {
+	a.with.OnPhase("completing the schema and the statistics of the target")
+	if err := a.switcher.Schema.buildSchema(ctx, term, a.with.Finishing); err != nil {
 		return err
 	}
 
-	for _, table := range a.ownedTables(r.state) {
-		if err := r.session.(db.Standby).Analyze(ctx, table.Name); err != nil {
+	for _, table := range a.switcher.Sides.ownedTables(term.state) {
+		if err := term.session.(db.Standby).Analyze(ctx, table.Name); err != nil {
 			return err
 		}
 	}
@@ -211,20 +232,20 @@ func (a *attempt) prepareTarget(ctx context.Context, r *run) error {
 func (a *attempt) announce(ctx context.Context, known *state) error {
 	decided := known.switching
 	if !decided.IsDecided {
-		return a.errAlreadyFinished()
+		return a.switcher.Store.errAlreadyFinished()
 	}
 
-	if err := a.requireSealed(ctx, decided); err != nil {
+	if err := a.switcher.Fences.requireSealed(ctx, decided); err != nil {
 		return err
 	}
 
-	reverse, err := a.plantSeed(ctx, decided)
+	reverse, err := a.switcher.Fences.plantSeed(ctx, decided)
 	if err != nil {
 		return err
 	}
 
 	hook.At("switch.after-seed")
-	if err := a.withTargetFence(known, func(fence db.WriteFence) error { return fence.Lift(ctx) }); err != nil {
+	if err := a.switcher.Fences.withTargetFence(known, func(fence db.WriteFence) error { return fence.Lift(ctx) }); err != nil {
 		return err
 	}
 
@@ -233,6 +254,11 @@ func (a *attempt) announce(ctx context.Context, known *state) error {
 		result.Pause = time.Since(a.pausedAt)
 	}
 
-	a.OnReady(result)
+	a.with.OnReady(result)
 	return nil
+}
+
+func (s *switchRun) errHasRules() error {
+	return fault.Permanent(errors.New("a sync with filters or masks can't be switched, since its target lacks data of the source"),
+		"if it has only masks, end it with mqbctl sync finish; otherwise "+remedy.SyncInTheWay(s.Store.Advice))
 }

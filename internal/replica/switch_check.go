@@ -16,13 +16,13 @@ type SwitchObstacles struct {
 
 // CheckSwitch looks ahead from a sync with the whole schema, which needn't have begun. It finds nothing for a sync that
 // no switch can end. It changes nothing.
-func (s *Sync) CheckSwitch(ctx context.Context) (found SwitchObstacles, err error) {
+func (s *switchRun) CheckSwitch(ctx context.Context) (found SwitchObstacles, err error) {
 	switcher, canFence := s.Source.(db.Switcher)
-	if !canFence || !s.Choices.IsFull() || len(s.Schemas) > 0 || len(s.Rules.Where)+len(s.Rules.Masks) > 0 {
+	if !canFence || !s.Choices.IsFull() || len(s.Scope.Schemas) > 0 || len(s.Rules.Where)+len(s.Rules.Masks) > 0 {
 		return found, nil
 	}
 
-	session, err := s.Target.Connect(ctx, 0)
+	session, err := s.Store.Target.Connect(ctx, 0)
 	if err != nil {
 		return found, err
 	}
@@ -33,7 +33,7 @@ func (s *Sync) CheckSwitch(ctx context.Context) (found SwitchObstacles, err erro
 		return found, err
 	}
 
-	tables, err := s.Placements(ctx)
+	tables, err := s.Schema.Placements(ctx)
 	if err != nil {
 		return found, err
 	}
@@ -43,7 +43,7 @@ func (s *Sync) CheckSwitch(ctx context.Context) (found SwitchObstacles, err erro
 		return found, err
 	}
 
-	err = s.withOpposite("", func(opposite *Sync) (err error) {
+	err = s.Fences.withOpposite("", func(opposite *oppositeSync) (err error) {
 		found.OfReverse, err = s.checkOpposite(ctx, opposite, session, tables)
 		return err
 	})
@@ -51,7 +51,7 @@ func (s *Sync) CheckSwitch(ctx context.Context) (found SwitchObstacles, err erro
 }
 
 // checkOpposite returns the problems of the way back that show before the target has its whole schema.
-func (s *Sync) checkOpposite(ctx context.Context, opposite *Sync, target db.Session, tables []db.Placement) ([]db.Problem, error) {
+func (s *switchRun) checkOpposite(ctx context.Context, opposite *oppositeSync, target db.Session, tables []db.Placement) ([]db.Problem, error) {
 	session, err := opposite.Target.Connect(ctx, 0)
 	if err != nil {
 		return nil, err

@@ -16,19 +16,18 @@ import (
 
 var errLongPause = errors.New("the pause has reached --max-pause")
 
-// job is for the terms of the attempt after its first.
-func (a *attempt) job() Job { return Job{Owner: Owner{ID: a.ID}, Yields: true, IsChecked: true} }
+// claim is for the terms of the attempt after its first.
+func (a *attempt) claim() termClaim { return termClaim{Owner: Owner{ID: a.item.ID}, Yields: true} }
 
 // followAndPause keeps one stream open into the pause. For a new one, the source would decode a part of its log again.
 func (a *attempt) followAndPause(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	job, fenced, drained := a.job(), make(chan struct{}), make(chan struct{})
-	job.DrainsAfter = fenced
+	fenced, drained := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(drained)
 		defer panics.Recover(cancel)
 
-		if err := a.Run(ctx, job); err != nil {
+		if err := a.switcher.Follow(ctx, a.claim().Owner, fenced); err != nil {
 			cancel(err)
 		}
 	}()
@@ -41,11 +40,11 @@ func (a *attempt) followAndPause(ctx context.Context) error {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 
-	a.OnPhase("pausing the writes to the source")
+	a.with.OnPhase("pausing the writes to the source")
 	a.pausedAt = time.Now()
-	defer time.AfterFunc(a.MaxPause, func() { cancel(errLongPause) }).Stop()
+	defer time.AfterFunc(a.with.MaxPause, func() { cancel(errLongPause) }).Stop()
 
-	if err := a.fence.Raise(ctx, a.MaxPause); err != nil {
+	if err := a.fence.Raise(ctx, a.with.MaxPause); err != nil {
 		return explainPause(ctx, err, err.Error())
 	}
 
@@ -55,7 +54,7 @@ func (a *attempt) followAndPause(ctx context.Context) error {
 		return explainPause(ctx, ctx.Err(), "the target has not caught up")
 	}
 
-	return explainPause(ctx, a.withTermOf(ctx, a.job(), func(r *run) error { return a.takeOver(ctx, r) }), "the final steps have not ended")
+	return explainPause(ctx, a.switcher.Store.withTermOf(ctx, a.claim(), func(term *tenure) error { return a.takeOver(ctx, term) }), "the final steps have not ended")
 }
 
 // explainPause replaces the error of a canceled step with its cause.
@@ -76,8 +75,8 @@ func (a *attempt) preparePause(ctx context.Context) error {
 		return err
 	}
 
-	a.OnPhase("comparing all rows")
-	if err := a.Verify(ctx); err != nil {
+	a.with.OnPhase("comparing all rows")
+	if err := a.with.Verify(ctx); err != nil {
 		return err
 	}
 
@@ -85,7 +84,7 @@ func (a *attempt) preparePause(ctx context.Context) error {
 		return err
 	}
 
-	a.OnPhase("installing the fence; if you ever have to remove it by hand, end this command and run in the source: " + a.fence.RemovalSQL())
+	a.with.OnPhase("installing the fence; if you ever have to remove it by hand, end this command and run in the source: " + a.fence.RemovalSQL())
 	if err := a.fence.Install(ctx); err != nil {
 		return err
 	}
@@ -93,7 +92,7 @@ func (a *attempt) preparePause(ctx context.Context) error {
 	hook.At("switch.after-install")
 
 	// This reads both catalogs, and the pause reads only those that change afterwards.
-	if _, err := a.FinishingSteps(ctx); err != nil {
+	if _, err := a.switcher.Schema.FinishingSteps(ctx); err != nil {
 		return err
 	}
 
@@ -108,7 +107,7 @@ func (a *attempt) getClose(ctx context.Context) error {
 		began := time.Now()
 		err := a.awaitPresent(ctx)
 		switch lag := time.Since(began); {
-		case err != nil || lag < closeLag || try == closeTries && lag < a.MaxPause/2:
+		case err != nil || lag < closeLag || try == closeTries && lag < a.with.MaxPause/2:
 			return err
 		case try == closeTries:
 			return fault.Permanent(fmt.Errorf("the target stays %.1f s behind the source", lag.Seconds()), "switch when there are fewer writes, or raise --max-pause")
@@ -118,19 +117,19 @@ func (a *attempt) getClose(ctx context.Context) error {
 
 // awaitPresent waits until the target has all that the source has now.
 func (a *attempt) awaitPresent(ctx context.Context) error {
-	session, err := a.Target.Connect(ctx, 0)
+	session, err := a.switcher.Store.Target.Connect(ctx, 0)
 	if err != nil {
 		return err
 	}
 	defer session.Close()
 
-	goal, err := a.Source.Now(ctx)
+	goal, err := a.switcher.Source.Now(ctx)
 	if err != nil {
 		return err
 	}
 
 	for range wait.Poll(ctx, 2*commitPace) {
-		if position, err := ReadPosition(ctx, session); err != nil || a.Source.HasReached(position, goal) {
+		if position, err := ReadPosition(ctx, session); err != nil || a.switcher.Source.HasReached(position, goal) {
 			return err
 		}
 	}
@@ -139,21 +138,21 @@ func (a *attempt) awaitPresent(ctx context.Context) error {
 }
 
 // takeOver runs when the target has the last change of the source.
-func (a *attempt) takeOver(ctx context.Context, r *run) (err error) {
-	if err := stopFor(findPartial(a.ownedTables(r.state))); err != nil {
+func (a *attempt) takeOver(ctx context.Context, term *tenure) (err error) {
+	if err := stopFor(findPartial(a.switcher.Sides.ownedTables(term.state))); err != nil {
 		return err
 	}
 
-	decided := a.switchState
-	if decided.Mismatches, err = r.runAllSteps(ctx, a.OnStep); err != nil {
+	decided := a.item
+	if decided.Mismatches, err = a.switcher.Schema.runAllSteps(ctx, term, a.with.OnStep); err != nil {
 		return err
 	}
 
-	if err := a.requireEqual(decided.Mismatches); err != nil {
+	if err := a.with.requireEqual(decided.Mismatches); err != nil {
 		return err
 	}
 
-	if decided.Seed, err = a.makeSeed(ctx, r.state); err != nil {
+	if decided.Seed, err = a.makeSeed(ctx, term.state); err != nil {
 		return err
 	}
 
@@ -164,13 +163,13 @@ func (a *attempt) takeOver(ctx context.Context, r *run) (err error) {
 
 	hook.At("switch.after-seal")
 	a.mayBeDecided, decided.IsDecided = true, true
-	r.unsaved[switchItem] = encode(decided)
-	err = cmp.Or(r.markFinished(ctx), hook.Fault("switch.answer"))
+	term.state.unsaved[switchItem] = encode(decided)
+	err = cmp.Or(term.markFinished(ctx), hook.Fault("switch.answer"))
 	hook.At("switch.after-decision")
 	return err
 }
 
-// fenceOf returns the fence of an attempt in the source.
-func (s *Sync) fenceOf(attempt switchState) db.WriteFence {
-	return s.Source.(db.Switcher).WriteFence(attempt.ID, attempt.Reverse)
+// fenceOf returns the fence of an attempt in its source.
+func fenceOf(source db.Source, attempt switchState) db.WriteFence {
+	return source.(db.Switcher).WriteFence(attempt.ID, attempt.Reverse)
 }

@@ -20,8 +20,18 @@ type seed struct {
 	Items map[string][]byte `json:"items"`
 }
 
-func (s *Sync) withOpposite(name string, use func(*Sync) error) error {
-	opposite, err := s.OpenOpposite(name)
+// oppositeSync is the sync from the target to the source.
+type oppositeSync struct {
+	Name, SlotPrefix string
+	Source           db.Source
+	Target           db.Target
+	Sides            sidesChecker
+	Schema           *Schema
+	Close            func() error
+}
+
+func (f *switchFences) withOpposite(name string, use func(*oppositeSync) error) error {
+	opposite, err := f.OpenOpposite(name)
 	if err != nil {
 		return err
 	}
@@ -30,24 +40,25 @@ func (s *Sync) withOpposite(name string, use func(*Sync) error) error {
 	return use(opposite)
 }
 
-func (s switchState) reverseSlot(opposite *Sync) string { return opposite.slotPrefix() + s.ID }
+// slotOf returns the slot that an attempt creates for the way back.
+func (o *oppositeSync) slotOf(attempt switchState) string { return o.SlotPrefix + attempt.ID }
 
 // checkReverse finds nothing without Reverses.
 func (a *attempt) checkReverse(ctx context.Context, target db.Session, tables []db.Placement) ([]db.Problem, error) {
-	if !a.Reverses {
+	if !a.with.Reverses {
 		return nil, nil
 	}
 
-	if len(a.Schemas) > 0 || a.Excluder.Load().HasExclusions() {
+	if len(a.switcher.Scope.Schemas) > 0 || a.switcher.Excluder.Load().HasExclusions() {
 		return nil, fault.Permanent(errors.New("a sync that renames schemas or leaves columns out can't be reversed"), "switch without --reverse")
 	}
 
-	return a.checkOpposite(ctx, a.opposite, target, tables)
+	return a.switcher.checkOpposite(ctx, a.opposite, target, tables)
 }
 
 // reverseTables returns the tables that the sync writes, as the way back reads them now.
 func (a *attempt) reverseTables(ctx context.Context, known *state) ([]db.Placement, error) {
-	tables, err := a.opposite.Placements(ctx)
+	tables, err := a.opposite.Schema.Placements(ctx)
 	return slices.DeleteFunc(tables, func(table db.Placement) bool {
 		return known.tables[table.Name] == nil || !known.tables[table.Name].isFollowed()
 	}), err
@@ -72,7 +83,7 @@ func (a *attempt) captureReverse(ctx context.Context, known *state) error {
 		}
 	}
 
-	slot, versions := a.reverseSlot(a.opposite), lists.Map(tables, func(table db.Placement) *db.Table { return table.From })
+	slot, versions := a.opposite.slotOf(a.item), lists.Map(tables, func(table db.Placement) *db.Table { return table.From })
 	problems, err := a.opposite.Source.Check(ctx, slot, versions)
 	if err := cmp.Or(err, stopFor(reverseProblems(append(problems, findPartial(tables)...), misfits))); err != nil {
 		return err
@@ -83,22 +94,22 @@ func (a *attempt) captureReverse(ctx context.Context, known *state) error {
 
 // prepareReverse creates the slot, which waits for open transactions. It also tries the rest, so that a problem shows before the pause.
 func (a *attempt) prepareReverse(ctx context.Context) error {
-	if !a.Reverses {
+	if !a.with.Reverses {
 		return nil
 	}
 
 	// A newer server needs a newer program for its schema.
-	if _, err := a.opposite.IsPrepared(ctx); err != nil {
+	if _, err := a.opposite.Schema.IsPrepared(ctx); err != nil {
 		return fmt.Errorf("check the way back: %w", err)
 	}
 
-	a.OnPhase("creating the slot for the way back; this waits for the open transactions of the target's server")
-	return a.withState(ctx, func(_ db.Session, known *state) error {
+	a.with.OnPhase("creating the slot for the way back; this waits for the open transactions of the target's server")
+	return a.switcher.Store.withState(ctx, func(_ db.Session, known *state) error {
 		if err := a.captureReverse(ctx, known); err != nil {
 			return err
 		}
 
-		if _, err := a.opposite.Source.Start(ctx, a.reverseSlot(a.opposite)); err != nil {
+		if _, err := a.opposite.Source.Start(ctx, a.opposite.slotOf(a.item)); err != nil {
 			return err
 		}
 
@@ -109,7 +120,7 @@ func (a *attempt) prepareReverse(ctx context.Context) error {
 
 // makeSeed returns nil without Reverses.
 func (a *attempt) makeSeed(ctx context.Context, known *state) (*seed, error) {
-	if !a.Reverses {
+	if !a.with.Reverses {
 		return nil, nil
 	}
 
@@ -124,7 +135,7 @@ func (a *attempt) makeSeed(ctx context.Context, known *state) (*seed, error) {
 	}
 	defer session.Close()
 
-	if _, err := a.opposite.requireSides(ctx, session, first, a.ownedTables(first), toContinue); err != nil {
+	if _, err := a.opposite.Sides.requireSides(ctx, session, first, a.switcher.Sides.ownedTables(first), toContinue); err != nil {
 		return nil, err
 	}
 
@@ -146,8 +157,8 @@ func (a *attempt) describeReverse(ctx context.Context, known *state) (*state, er
 	}
 
 	first := &state{
-		head: head{Format: format, Identity: identity, Slot: a.reverseSlot(a.opposite)}, tables: map[db.Name]*tableState{},
-		unsaved: map[string][]byte{scopeItem: encode(a.Scope), choicesItem: encode(a.Choices), fenceItem: encode(a.ID)},
+		head: head{Format: format, Identity: identity, Slot: a.opposite.slotOf(a.item)}, tables: map[db.Name]*tableState{},
+		unsaved: map[string][]byte{scopeItem: encode(a.switcher.Scope), choicesItem: encode(a.switcher.Choices), fenceItem: encode(a.item.ID)},
 	}
 	for _, table := range tables {
 		first.saveTable(&tableState{Name: table.Name, Live: table.From})
@@ -165,7 +176,7 @@ func (a *attempt) replaceEarlier(ctx context.Context, session db.Session, first 
 	}
 
 	if earlier.Slot != "" && !earlier.IsFinished {
-		return nil, fault.Permanent(errors.New("the way back needs the name "+a.Reverse+", which another sync into the source has"), "end that sync, or switch without --reverse")
+		return nil, fault.Permanent(errors.New("the way back needs the name "+a.item.Reverse+", which another sync into the source has"), "end that sync, or switch without --reverse")
 	}
 
 	if earlier.Identity == first.Identity { // its end may have been interrupted
@@ -184,12 +195,12 @@ func (a *attempt) replaceEarlier(ctx context.Context, session db.Session, first 
 }
 
 // plantSeed stores the seed in the source, at most once. It returns Switched.Reverse.
-func (s *Sync) plantSeed(ctx context.Context, decided switchState) (reverse string, err error) {
+func (f *switchFences) plantSeed(ctx context.Context, decided switchState) (reverse string, err error) {
 	if reverse = decided.Reverse; decided.Seed == nil {
 		return reverse, nil
 	}
 
-	err = s.withOpposite(reverse, func(opposite *Sync) error {
+	err = f.withOpposite(reverse, func(opposite *oppositeSync) error {
 		session, err := opposite.Target.Connect(ctx, 0)
 		if err != nil {
 			return err
@@ -197,12 +208,12 @@ func (s *Sync) plantSeed(ctx context.Context, decided switchState) (reverse stri
 		defer session.Close()
 
 		known, err := loadState(ctx, session, headItem)
-		if err != nil || known.Slot == decided.reverseSlot(opposite) {
+		if err != nil || known.Slot == opposite.slotOf(decided) {
 			return err
 		}
 
 		// Only the fence shows that this is the right source, and that it has not changed.
-		isSealed, err := s.fenceOf(decided).IsSealed(ctx)
+		isSealed, err := fenceOf(f.Source, decided).IsSealed(ctx)
 		if err != nil {
 			return err
 		}
@@ -211,17 +222,17 @@ func (s *Sync) plantSeed(ctx context.Context, decided switchState) (reverse stri
 			return session.Commit(ctx, db.Update{Term: known.term, IsClaim: true, Items: decided.Seed.Items})
 		}
 
-		s.Log.Warn("the way back is given up, since the source has lost its fence or has got another sync")
+		f.Log.Warn("the way back is given up, since the source has lost its fence or has got another sync")
 		reverse = ""
-		return s.releaseReverse(ctx, decided)
+		return f.releaseReverse(ctx, decided)
 	})
 	return reverse, err
 }
 
-func (s *Sync) releaseReverse(ctx context.Context, attempt switchState) error {
+func (f *switchFences) releaseReverse(ctx context.Context, attempt switchState) error {
 	if attempt.Reverse == "" {
 		return nil
 	}
 
-	return s.withOpposite(attempt.Reverse, func(opposite *Sync) error { return opposite.Source.Release(ctx, attempt.reverseSlot(opposite)) })
+	return f.withOpposite(attempt.Reverse, func(opposite *oppositeSync) error { return opposite.Source.Release(ctx, opposite.slotOf(attempt)) })
 }

@@ -53,7 +53,7 @@ func (a *attempt) giveUp(ctx context.Context, cause error) error {
 		case err != nil:
 			return failedSwitch(cause, "the source stays fenced, since the target may have taken over: %v; run the same command again, "+
 				"or give the target up and run in the source: %s", err, a.fence.RemovalSQL())
-		case stored.ID != a.ID:
+		case stored.ID != a.item.ID:
 			return errUndoneByOther
 		case stored.IsDecided:
 			return nil
@@ -77,15 +77,15 @@ func (a *attempt) giveUp(ctx context.Context, cause error) error {
 
 // revoke returns the stored attempt. Unless the deciding commit has succeeded, a new term makes sure that it never will.
 func (a *attempt) revoke(ctx context.Context) (stored switchState, err error) {
-	err = a.insistWithState(ctx, func(ctx context.Context, known *state) (err error) {
-		r := &run{Sync: a.Sync, Job: a.job(), state: known}
-		defer r.closeSession()
+	err = a.switcher.Fences.insistWithState(ctx, func(ctx context.Context, known *state) (err error) {
+		term := a.switcher.Store.newTerm(known, a.claim())
+		defer term.closeSession()
 
-		if known.switching.ID == a.ID && known.switching.isOpen() {
-			err = r.takeTerm(ctx)
+		if known.switching.ID == a.item.ID && known.switching.isOpen() {
+			err = term.takeTerm(ctx)
 		}
 
-		stored = r.switching
+		stored = term.state.switching
 		return err
 	})
 	return stored, err
@@ -94,77 +94,77 @@ func (a *attempt) revoke(ctx context.Context) (stored switchState, err error) {
 // cleanUp begins without the item. The target may be away, or another process may have removed the item before this one
 // had created everything.
 func (a *attempt) cleanUp(ctx context.Context) (hasRival bool, err error) {
-	if err := insist(ctx, func(ctx context.Context) error { return a.removeAttempt(ctx, a.switchState) }); err != nil {
+	if err := insist(ctx, func(ctx context.Context) error { return a.switcher.Fences.removeAttempt(ctx, a.item) }); err != nil {
 		return false, err
 	}
 
-	err = a.insistWithState(ctx, func(ctx context.Context, known *state) error {
-		hasRival = hasRival || known.owner.ID != a.ID
-		return a.undoSwitch(ctx, known, a.ID, a.job())
+	err = a.switcher.Fences.insistWithState(ctx, func(ctx context.Context, known *state) error {
+		hasRival = hasRival || known.owner.ID != a.item.ID
+		return a.switcher.Fences.undoSwitch(ctx, known, a.item.ID, a.claim())
 	})
 	return hasRival, err
 }
 
-func (s *Sync) insistWithState(ctx context.Context, use func(context.Context, *state) error) error {
+func (f *switchFences) insistWithState(ctx context.Context, use func(context.Context, *state) error) error {
 	return insist(ctx, func(ctx context.Context) error {
-		return s.withState(ctx, func(_ db.Session, known *state) error { return use(ctx, known) })
+		return f.Store.withState(ctx, func(_ db.Session, known *state) error { return use(ctx, known) })
 	})
 }
 
 // undoEarlierSwitch undoes an attempt that is not decided, and reports whether the sync is finished.
-func (s *Sync) undoEarlierSwitch(ctx context.Context) (isFinished bool, err error) {
-	err = s.withState(ctx, func(_ db.Session, known *state) error {
+func (f *switchFences) undoEarlierSwitch(ctx context.Context) (isFinished bool, err error) {
+	err = f.Store.withState(ctx, func(_ db.Session, known *state) error {
 		if isFinished = known.IsFinished; !known.switching.isOpen() {
 			return nil
 		}
 
-		if _, err := s.recognizeSource(ctx, known, toEnd); err != nil {
+		if _, err := f.Sides.recognizeSource(ctx, known, toEnd); err != nil {
 			return err
 		}
 
 		// If the attempt still runs, it takes one more term to undo itself.
-		s.Log.Warn("an earlier switch has not ended, and is undone")
-		return s.insistWithState(ctx, func(ctx context.Context, later *state) error {
-			return s.undoSwitch(ctx, later, known.switching.ID, Job{Owner: Owner{ID: rand.Text()}})
+		f.Log.Warn("an earlier switch has not ended, and is undone")
+		return f.insistWithState(ctx, func(ctx context.Context, later *state) error {
+			return f.undoSwitch(ctx, later, known.switching.ID, termClaim{Owner: Owner{ID: rand.Text()}})
 		})
 	})
 	return isFinished, err
 }
 
 // undoSwitch disturbs no run unless the attempt with this ID is open.
-func (s *Sync) undoSwitch(ctx context.Context, known *state, id string, job Job) error {
+func (f *switchFences) undoSwitch(ctx context.Context, known *state, id string, claim termClaim) error {
 	if known.switching.ID != id || !known.switching.isOpen() {
 		return nil
 	}
 
-	r := &run{Sync: s, Job: job, state: known}
-	defer r.closeSession()
+	term := f.Store.newTerm(known, claim)
+	defer term.closeSession()
 
-	if err := r.takeTerm(ctx); err != nil {
+	if err := term.takeTerm(ctx); err != nil {
 		return err
 	}
 
-	return r.undoOpenSwitch(ctx)
+	return f.undoOpenSwitch(ctx, term)
 }
 
-func (r *run) undoOpenSwitch(ctx context.Context) error {
-	if !r.switching.isOpen() {
+func (f *switchFences) undoOpenSwitch(ctx context.Context, term *tenure) error {
+	if !term.state.switching.isOpen() {
 		return nil
 	}
 
-	if err := r.fenceOf(r.switching).Lift(ctx); err != nil {
+	if err := fenceOf(f.Source, term.state.switching).Lift(ctx); err != nil {
 		return err
 	}
 
-	if err := errors.Join(r.removeAttempt(ctx, r.switching), r.undoFinalSteps(ctx)); err != nil {
+	if err := errors.Join(f.removeAttempt(ctx, term.state.switching), undoFinalSteps(ctx, term)); err != nil {
 		return err
 	}
 
-	r.switching, r.unsaved[switchItem] = switchState{}, nil
-	return r.commit(ctx, 0)
+	term.state.switching, term.state.unsaved[switchItem] = switchState{}, nil
+	return term.commit(ctx, 0)
 }
 
 // removeAttempt removes a fence that is lifted, and the slot for the way back.
-func (s *Sync) removeAttempt(ctx context.Context, attempt switchState) error {
-	return errors.Join(s.fenceOf(attempt).Remove(ctx), s.releaseReverse(ctx, attempt))
+func (f *switchFences) removeAttempt(ctx context.Context, attempt switchState) error {
+	return errors.Join(fenceOf(f.Source, attempt).Remove(ctx), f.releaseReverse(ctx, attempt))
 }

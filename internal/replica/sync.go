@@ -137,7 +137,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 	}
 
 	if known.IsFinished {
-		return nil, s.errAlreadyFinished()
+		return nil, s.store().errAlreadyFinished()
 	}
 
 	if err := s.checkChoices(known); err != nil {
@@ -173,7 +173,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 	problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsPreparable })
 
 	// A missing right is among the problems already.
-	ofSchema, err := s.checkSchema(ctx, session, known)
+	ofSchema, err := s.Schema().checkSchema(ctx, session, known)
 	if err != nil && !slices.ContainsFunc(problems, isGrave) {
 		return nil, err
 	}
@@ -193,6 +193,32 @@ func (s *Sync) explainRefusal(ctx context.Context, placements []db.Placement, re
 	}
 
 	return nil, refusal
+}
+
+// checkSidesFirst checks only the tables that the sync may write, so that no problem advises to overwrite the others.
+// Once the sync has begun, a new table stops only itself.
+func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *state, tables []db.Placement) ([]db.Problem, error) {
+	found, err := s.sides().establishSides(ctx, session, known, tables, nextIntent(known))
+	if err != nil {
+		return nil, err
+	}
+
+	var free []db.Placement
+	conflicts := found.problems(tables)
+	for _, table := range tables {
+		if _, hasConflict := found.conflicts[table.Name]; !hasConflict {
+			free = append(free, table)
+		} else if !found.waitsAlone(table) {
+			return conflicts, nil
+		}
+	}
+
+	for i := range conflicts {
+		conflicts[i].IsWarning = true
+	}
+
+	problems, err := s.checkTables(ctx, session, known, free)
+	return slices.Concat(conflicts, db.InSource(found.source.unread), found.target.unread, problems), err
 }
 
 func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {

@@ -16,7 +16,7 @@ import (
 // it has accepted. It follows a Check without problems, and changes nothing.
 func (s *Sync) Try(ctx context.Context) (accepted int, problems db.Problems, err error) {
 	// The tables may need types that only Prepare creates.
-	if isPrepared, err := s.IsPrepared(ctx); err != nil || !isPrepared {
+	if isPrepared, err := s.Schema().IsPrepared(ctx); err != nil || !isPrepared {
 		return 0, nil, err
 	}
 

@@ -12,24 +12,24 @@ import (
 // noteUnlogged stores which tables have changes that the log lacks.
 func (r *run) noteUnlogged(placements []db.Placement) {
 	for _, placement := range placements {
-		table, problem := r.tables[placement.Name], placement.From.Unlogged
+		table, problem := r.state.tables[placement.Name], placement.From.Unlogged
 		if table == nil || reflect.DeepEqual(table.Unlogged, problem) {
 			continue
 		}
 
 		if problem != nil && table.Live != nil { // the check has warned of the others
-			r.Log.Warn(problem.What, "fix", problem.Fix)
+			r.sync.Log.Warn(problem.What, "fix", problem.Fix)
 		}
 
 		table.Unlogged = problem
-		r.saveTable(table)
+		r.state.saveTable(table)
 	}
 }
 
 // awaitCopy waits for a copy. It returns errReplan early if a table loses its key, because the source refuses
 // the updates of that table until the next Capture.
 func (r *run) awaitCopy(ctx context.Context, copied <-chan struct{}) error {
-	if !r.isSurveyed() {
+	if !r.sync.isSurveyed() {
 		<-copied
 		return nil
 	}
@@ -56,6 +56,6 @@ func (r *run) awaitCopy(ctx context.Context, copied <-chan struct{}) error {
 }
 
 func (r *run) hasLostKey(placement db.Placement) bool {
-	table := r.tables[placement.Name]
+	table := r.state.tables[placement.Name]
 	return table != nil && table.Unlogged == nil && placement.From.Unlogged != nil
 }

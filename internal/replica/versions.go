@@ -24,16 +24,26 @@ func (d *destination) versions() (stored, base **db.Table) {
 	return &d.table.Live, &d.table.Base
 }
 
+// version returns From, or the stored version until the stream has brought one.
+func (d *destination) version() *db.Table {
+	if d.From != nil {
+		return d.From
+	}
+
+	stored, _ := d.versions()
+	return *stored
+}
+
 func (f *follower) saveVersions(to *destination) {
-	if f.saveTable(to.table.tableState); to.isStaging {
-		f.saveCopy(to.table.tableState)
+	if f.state.saveTable(to.table.tableState); to.isStaging {
+		f.state.saveCopy(to.table.tableState)
 	}
 }
 
 // adopt makes a destination ready for the rows of a version of its table.
 func (f *follower) adopt(ctx context.Context, to *destination, version *db.Table) error {
 	stored, _ := to.versions()
-	changes := f.compare(*stored, version)
+	changes := f.sync.compare(*stored, version)
 	if changes.Rewrite != "" {
 		return f.copyAgain(to.table, changes.Rewrite)
 	}
@@ -79,13 +89,13 @@ func (f *follower) adoptChanges(ctx context.Context, to *destination, changes *d
 
 func (f *follower) alter(ctx context.Context, to *destination, changes *db.Difference) error {
 	table := to.table
-	if to.isTouched && !f.Target.Traits().AltersInTransaction {
+	if to.isTouched && !f.sync.Target.Traits().AltersInTransaction {
 		return f.copyAgain(table, "it was altered in a transaction that had changed its rows")
 	}
 
 	// The target's table may be older than the staging table, and only numbers tell which of its columns is meant.
 	// Without numbers, the copy may also have read another column that has taken the old name.
-	if to.isStaging && len(changes.Renamed) > 0 && (table.Live == nil && !table.IsCreated || !f.isSurveyed()) {
+	if to.isStaging && len(changes.Renamed) > 0 && (table.Live == nil && !table.IsCreated || !f.sync.isSurveyed()) {
 		return f.copyAgain(table, "a column was renamed during its copy")
 	}
 
@@ -95,35 +105,10 @@ func (f *follower) alter(ctx context.Context, to *destination, changes *db.Diffe
 		}
 	}
 
-	rewrite, err := f.alterTable(ctx, table.tableState, to.Name, changes)
+	rewrite, err := f.alterer.alterTable(ctx, table.tableState, to.Name, changes)
 	if err == nil && rewrite != "" {
 		return f.copyAgain(table, rewrite)
 	}
 
 	return err
-}
-
-// markUnsure comes before a step that no rollback undoes. It asks for new copies, unless the run gets to its next
-// commit. The changes before the step can't be applied again, since they are of another version.
-func (r *run) markUnsure(ctx context.Context, tables ...tableState) error {
-	if r.Target.Traits().AltersInTransaction {
-		return nil
-	}
-
-	items := map[string][]byte{}
-	for _, table := range tables {
-		if table.NeedsCopy = true; table.Live != nil {
-			table.Stale, table.IsUnsure = "it was being altered when a round ended", true
-		}
-
-		items[tablePrefix+table.hash()] = encode(&table)
-	}
-
-	session, err := r.connect(ctx, r.term)
-	if err != nil {
-		return err
-	}
-	defer session.Close()
-
-	return r.commitIn(ctx, session, r.term, items)
 }

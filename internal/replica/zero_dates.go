@@ -8,9 +8,9 @@ import (
 )
 
 // relaxedDates returns the columns that need NULL in the target only for their zero dates. version may be nil.
-func (s *Sync) relaxedDates(version *db.Table) (columns []int) {
+func (a *tableAlterer) relaxedDates(version *db.Table) (columns []int) {
 	for i := 0; version != nil && i < len(version.Columns); i++ {
-		if !version.Columns[i].Nullable && s.Choices.MayBecomeNull(version, i) {
+		if !version.Columns[i].Nullable && a.Choices.MayBecomeNull(version, i) {
 			columns = append(columns, i)
 		}
 	}
@@ -19,8 +19,8 @@ func (s *Sync) relaxedDates(version *db.Table) (columns []int) {
 }
 
 // withNullDates returns the version from which the target defines a table. The state keeps that of the source.
-func (s *Sync) withNullDates(version *db.Table) *db.Table {
-	columns := s.relaxedDates(version)
+func (a *tableAlterer) withNullDates(version *db.Table) *db.Table {
+	columns := a.relaxedDates(version)
 	if len(columns) == 0 {
 		return version
 	}
@@ -36,15 +36,15 @@ func (s *Sync) withNullDates(version *db.Table) *db.Table {
 
 // allowNullDates is for the tables from before the choice, and for those to which an interrupted finish has added
 // NOT NULL. A table of the user keeps its constraints.
-func (r *run) allowNullDates(ctx context.Context) error {
-	for _, table := range r.sorted(hasCopy) {
-		if err := r.allowNullDatesIn(ctx, db.Placement{From: table.copy.Table, Name: r.stagingName(table)}); err != nil {
+func (a *tableAlterer) allowNullDates(ctx context.Context) error {
+	for _, table := range a.Term.state.sorted(hasCopy) {
+		if err := a.allowNullDatesIn(ctx, db.Placement{From: table.copy.Table, Name: table.stagingName()}); err != nil {
 			return err
 		}
 	}
 
-	for _, table := range r.sorted(func(table *tableState) bool { return table.IsCreated && !table.IsGone }) {
-		if err := r.allowNullDatesIn(ctx, db.Placement{From: table.Live, Name: table.Name}); err != nil {
+	for _, table := range a.Term.state.sorted(func(table *tableState) bool { return table.IsCreated && !table.IsGone }) {
+		if err := a.allowNullDatesIn(ctx, db.Placement{From: table.Live, Name: table.Name}); err != nil {
 			return err
 		}
 	}
@@ -52,13 +52,13 @@ func (r *run) allowNullDates(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) allowNullDatesIn(ctx context.Context, table db.Placement) error {
-	columns := r.relaxedDates(table.From)
+func (a *tableAlterer) allowNullDatesIn(ctx context.Context, table db.Placement) error {
+	columns := a.relaxedDates(table.From)
 	if len(columns) == 0 {
 		return nil
 	}
 
-	existing, err := r.session.Describe(ctx, table.Name)
+	existing, err := a.Term.session.Describe(ctx, table.Name)
 	if err != nil || existing == nil {
 		return err
 	}
@@ -69,11 +69,11 @@ func (r *run) allowNullDatesIn(ctx context.Context, table db.Placement) error {
 			continue
 		}
 
-		if err := r.runAlteration(ctx, table, db.Alteration{Kind: db.AllowNull, Column: i, Name: name}); err != nil {
+		if err := a.runAlteration(ctx, table, db.Alteration{Kind: db.AllowNull, Column: i, Name: name}); err != nil {
 			return err
 		}
 
-		if err := r.commit(ctx, 0); err != nil {
+		if err := a.Term.commit(ctx, 0); err != nil {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ func (p *mongoPair) finishAsPredicted() []string {
 	p.t.Helper()
 	var predicted []db.Mismatch
 	p.check(nil, p.with(func(s *replica.Sync) (err error) {
-		predicted, err = s.CompareSchemas(p.t.Context())
+		predicted, err = s.Schema().CompareSchemas(p.t.Context())
 		return err
 	}))
 

@@ -110,7 +110,7 @@ func (m *mysqlMove) tryFinish(stopsAt func(statement string) bool) (mismatches [
 
 func (m *mysqlMove) compare() (mismatches []db.Mismatch) {
 	m.must(func(s *replica.Sync) (err error) {
-		mismatches, err = s.CompareSchemas(m.t.Context())
+		mismatches, err = s.Schema().CompareSchemas(m.t.Context())
 		return err
 	})
 	return mismatches

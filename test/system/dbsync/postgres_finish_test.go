@@ -24,7 +24,7 @@ func (p *pair) finishAsPredicted(lateChange string) []string {
 
 	var predicted, remaining []db.Mismatch
 	err := p.with(func(s *replica.Sync) (err error) {
-		if predicted, err = s.CompareSchemas(p.t.Context()); err != nil {
+		if predicted, err = s.Schema().CompareSchemas(p.t.Context()); err != nil {
 			return err
 		}
 

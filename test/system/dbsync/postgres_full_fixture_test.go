@@ -58,7 +58,7 @@ func (m *fullMove) migrate(statements string) {
 // sync does what the command does with --drain.
 func (m *fullMove) sync() {
 	m.t.Helper()
-	if err := m.with(func(s *replica.Sync) error { return s.Prepare(m.t.Context(), func(string) {}) }); err != nil {
+	if err := m.with(func(s *replica.Sync) error { return s.Schema().Prepare(m.t.Context(), func(string) {}) }); err != nil {
 		m.t.Fatal("prepare:", err)
 	}
 

@@ -76,13 +76,13 @@ func (p translatedPair) move(differing ...string) {
 	p.verifyRows(verify.Options{})
 
 	err := p.with(func(s *replica.Sync) error {
-		foreseen, compareErr := s.CompareSchemas(p.t.Context())
+		foreseen, compareErr := s.Schema().CompareSchemas(p.t.Context())
 		p.wantDiffering(replica.Unplanned(foreseen), differing)
 
 		left, finishErr := p.tryMove(p.t.Context(), func(string) {})
 		p.wantDiffering(left, differing)
 
-		steps, err := s.FinishingSteps(p.t.Context())
+		steps, err := s.Schema().FinishingSteps(p.t.Context())
 		if len(steps) > 0 {
 			p.t.Errorf("steps are left: %q", steps)
 		}

@@ -38,7 +38,7 @@ func (o *syncOptions) checkAhead(ctx context.Context, c *cli.App, sync *replica.
 	}
 
 	// Any other error comes back in the last step.
-	_, err = sync.IsPrepared(ctx)
+	_, err = sync.Schema().IsPrepared(ctx)
 	problems = append(problems, db.MissingPrograms(err)...)
 
 	later, err := sync.CheckSwitch(ctx)

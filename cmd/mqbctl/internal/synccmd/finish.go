@@ -60,7 +60,7 @@ Run --check first, while the applications still use SOURCE.`,
 }
 
 func printFinishingSteps(ctx context.Context, c *cli.App, sync *replica.Sync) error {
-	steps, err := sync.FinishingSteps(ctx)
+	steps, err := sync.Schema().FinishingSteps(ctx)
 	if err != nil {
 		return err
 	}

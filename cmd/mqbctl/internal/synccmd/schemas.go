@@ -22,12 +22,12 @@ type schemaReport struct {
 }
 
 func checkSchemas(ctx context.Context, c *cli.App, sync *replica.Sync) error {
-	all, err := sync.CompareSchemas(ctx)
+	all, err := sync.Schema().CompareSchemas(ctx)
 	if err != nil {
 		return err
 	}
 
-	if _, err := sync.IsPrepared(ctx); err != nil { // finds a missing program
+	if _, err := sync.Schema().IsPrepared(ctx); err != nil { // finds a missing program
 		return err
 	}
 

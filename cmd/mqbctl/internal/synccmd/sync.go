@@ -77,7 +77,7 @@ sync finish or sync drop, or the disk of SOURCE fills up.`,
 					return trySync(cmd.Context(), inner, sync)
 				}
 
-				if err := sync.Prepare(cmd.Context(), printSteps(inner, o.isVerbose)); err != nil {
+				if err := sync.Schema().Prepare(cmd.Context(), printSteps(inner, o.isVerbose)); err != nil {
 					return explainSyncError(inner, err)
 				}
 
