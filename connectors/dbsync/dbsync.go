@@ -15,6 +15,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/message"
@@ -247,7 +248,7 @@ func syncConfig(spec *route.Spec, log *slog.Logger) (config systems.Config, err 
 	config = systems.Config{
 		SourceURL: input.URL, TargetURL: output.URL, Values: colconv.Settings{OnInexact: output.OnInexact}, Access: spec.Access, Log: log,
 		SetsIdentity: input.SetReplicaIdentity, VerifyEvery: output.VerifyEvery,
-		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, MaxRate: int64(input.MaxRate), Scope: replica.Scope{
+		Settings: replica.Settings{Name: output.Name, Connections: output.Connections, Overwrite: output.Overwrite, MaxRate: int64(input.MaxRate), Scope: state.Scope{
 			Selection: db.Selection{Tables: input.Tables, ExcludedTables: input.ExcludeTables, ExcludedColumns: input.ExcludeColumns},
 			Schemas:   output.RenameSchemas,
 		}},

@@ -10,6 +10,8 @@ import (
 	"github.com/mqbridge/mqb/connectors/internal/lagtrail"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
@@ -68,7 +70,7 @@ func (s *source) Connect(ctx context.Context) error {
 func (s *source) Check(ctx context.Context) error {
 	problems, err := s.sync.Check(ctx)
 	if problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsWarning }); len(problems) > 0 {
-		return connectors.Permanent(&replica.ProblemsError{Problems: problems}, "")
+		return connectors.Permanent(&check.ProblemsError{Problems: problems}, "")
 	}
 
 	return err
@@ -78,7 +80,7 @@ func (s *source) Warnings(ctx context.Context) (warnings []string, err error) {
 	problems, err := s.sync.Check(ctx)
 	for _, problem := range problems {
 		if problem.IsWarning {
-			warnings = append(warnings, (&replica.ProblemsError{Problems: []db.Problem{problem}}).Error())
+			warnings = append(warnings, (&check.ProblemsError{Problems: []db.Problem{problem}}).Error())
 		}
 	}
 
@@ -137,8 +139,8 @@ func (w *writer) Run(ctx context.Context, committed func(rows int64, position st
 	})
 }
 
-func (w *writer) owner() replica.Owner {
-	return replica.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series}
+func (w *writer) owner() state.Owner {
+	return state.Owner{ID: w.claim.RouteUID, Epoch: w.claim.Epoch, Series: w.claim.Series}
 }
 
 // CheckFence returns nil if the target still names this run as its owner.

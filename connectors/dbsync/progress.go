@@ -8,6 +8,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // slotTimeout keeps a source that hangs from hiding the tables, which the target knows.
@@ -26,7 +27,7 @@ func (s *source) SyncProgress(ctx context.Context) (connectors.SyncProgress, err
 	for _, table := range status.Tables {
 		described := describeTable(table)
 		if s.sync.Auditor != nil && (table.Audit != nil || table.IsFollowed()) {
-			last := cmp.Or(table.Audit, &replica.AuditResult{Rows: -1})
+			last := cmp.Or(table.Audit, &state.AuditResult{Rows: -1})
 			described.Audit = &connectors.SyncAudit{Rows: last.Rows, EqualAt: last.EqualAt, Difference: last.Difference, Fix: last.Fix, Problem: last.Problem}
 		}
 

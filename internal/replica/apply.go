@@ -9,18 +9,20 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/message"
 )
 
 // applyChanges writes changes to the tables that lack them. It commits nothing.
-func (f *follower) applyChanges(ctx context.Context, changes []change) error {
+func (f *follower) applyChanges(ctx context.Context, changes []inbox.Change) error {
 	f.projected = f.projected[:0]
-	f.masked.reset()
+	f.masked.Reset()
 	clear(f.plainKeys)
 
 	for i := range changes {
 		c := &changes[i]
-		if c.kind == db.EventReferenced {
+		if c.Kind == db.EventReferenced {
 			if err := f.queueCascade(ctx, c); err != nil {
 				return err
 			}
@@ -28,32 +30,32 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 			continue
 		}
 
-		if f.cascades.hasBatch() && !c.isReferenced && !f.mayOvertakeCascades(c) {
+		if f.cascades.HasBatch() && !c.IsReferenced && !f.mayOvertakeCascades(c) {
 			if err := f.flush(ctx); err != nil {
 				return err
 			}
 		}
 
-		table := f.byID[c.table.ID]
-		if table.IsGone && c.kind == db.EventRewritten {
+		table := f.byID[c.Table.ID]
+		if table.IsGone && c.Kind == db.EventRewritten {
 			if err := f.noticeReturn(ctx, table); err != nil {
 				return err
 			}
 		}
 
-		if c.isForLive && table.live != nil {
+		if c.IsForLive && table.live != nil {
 			if err := f.applyChange(ctx, table.live, c); err != nil {
 				return err
 			}
 		}
 
-		if c.isForStaging {
+		if c.IsForStaging {
 			if err := f.applyChange(ctx, table.staging, c); err != nil {
 				return err
 			}
 		}
 
-		if c.kind == db.EventChange && !table.IsGone {
+		if c.Kind == db.EventChange && !table.IsGone {
 			f.rows++
 		}
 	}
@@ -65,21 +67,21 @@ func (f *follower) applyChanges(ctx context.Context, changes []change) error {
 	return f.fetchIncomplete(ctx)
 }
 
-func (f *follower) applyChange(ctx context.Context, to *destination, c *change) (err error) {
-	next := write{to: to, op: c.op, old: c.old, new: c.new}
+func (f *follower) applyChange(ctx context.Context, to *destination, c *inbox.Change) (err error) {
+	next := write{to: to, op: c.Op, old: c.Old, new: c.New}
 	switch {
-	case c.kind == db.EventRewritten:
-		return f.copyAgain(to.table, c.detail)
-	case c.kind == db.EventPurged:
+	case c.Kind == db.EventRewritten:
+		return f.copyAgain(to.table, c.Detail)
+	case c.Kind == db.EventPurged:
 		return f.applyPurge(ctx, to, c)
 	case to.trace != nil:
 		next.old, next.new, err = f.project(ctx, to, c)
-	case to.From != c.table:
+	case to.From != c.Table:
 		to.table.adoptedAt = time.Now()
-		err = f.adopt(ctx, to, c.table)
+		err = f.adopt(ctx, to, c.Table)
 	}
 
-	if err != nil || c.kind != db.EventChange {
+	if err != nil || c.Kind != db.EventChange {
 		return err
 	}
 
@@ -89,7 +91,7 @@ func (f *follower) applyChange(ctx context.Context, to *destination, c *change) 
 
 	f.touch(to)
 	if to.cascaded != nil {
-		to.cascaded.noteTexts(next.new)
+		to.cascaded.NoteTexts(next.new)
 	}
 
 	if key := to.From.Key; next.op == message.OpUpdate && len(key) > 0 && len(next.old) > 0 && !isSameRow(key, next.old, next.new) {
@@ -141,13 +143,13 @@ func (f *follower) applyMove(ctx context.Context, c write) error {
 // forbidRepeat marks a table for a new copy until the next commit. A repeated move would take its unchanged
 // values from whichever row has the old key by then.
 func (f *follower) forbidRepeat(ctx context.Context, table *followed) error {
-	marked := *table.tableState
+	marked := *table.Table
 	if marked.NeedsCopy = true; marked.Live != nil {
 		marked.Stale = "a run ended while a row with a large value changed its key"
 	}
 
-	f.state.saveTable(table.tableState)
-	return f.term.commitIn(ctx, f.session, f.state.term, map[string][]byte{tablePrefix + table.hash(): encode(&marked)})
+	f.state.SaveTable(table.Table)
+	return f.term.CommitIn(ctx, f.session, f.state.Term, map[string][]byte{state.TablePrefix + table.Hash(): state.Encode(&marked)})
 }
 
 // copyAgain ends the round. The open transaction is given up, since the table can't be part of it.
@@ -158,19 +160,19 @@ func (f *follower) copyAgain(table *followed, reason string) error {
 
 // noteStale uses the ID, because a rollback may take the table's name back.
 func (f *follower) noteStale(table *followed, reason string) {
-	if table.staging != nil && table.copy != nil {
-		f.findings.staleTables[table.copy.Table.ID] = reason
+	if table.staging != nil && table.Copy != nil {
+		f.findings.staleTables[table.Copy.Table.ID] = reason
 	} else {
 		f.findings.staleTables[table.Live.ID] = reason
 	}
 }
 
 // noteRewrites marks all tables that a chunk wants to have copied again, so that they take one round together.
-func (f *follower) noteRewrites(taken *chunk) {
-	for i := range taken.changes {
-		c := &taken.changes[i]
-		if table := f.byID[c.table.ID]; c.kind == db.EventRewritten && (c.isForStaging || table.live != nil) {
-			f.noteStale(table, c.detail)
+func (f *follower) noteRewrites(taken *inbox.Chunk) {
+	for i := range taken.Changes {
+		c := &taken.Changes[i]
+		if table := f.byID[c.Table.ID]; c.Kind == db.EventRewritten && (c.IsForStaging || table.live != nil) {
+			f.noteStale(table, c.Detail)
 		}
 	}
 }
@@ -211,7 +213,7 @@ func (f *follower) applySets(ctx context.Context, sets []*db.Set) error {
 	return f.checkLostPatches(sets)
 }
 
-// applyWrites applies writes as sets. If a constraint refuses that, it halves them until their order is that of
+// applyWrites applies writes as sets. If a constraint refuses that, it halves them until they have the order of
 // the source again, as far as it matters.
 func (f *follower) applyWrites(ctx context.Context, writes []write) error {
 	sets := f.collapser.collapse(writes)

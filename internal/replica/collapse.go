@@ -7,6 +7,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/cascade"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -22,7 +23,7 @@ type destination struct {
 	// incomplete has the values of the keys whose rows must be fetched.
 	incomplete [][]byte
 	// cascaded is nil unless the log lacks cascades that can reach it.
-	cascaded *cascadeTable
+	cascaded *cascade.Table
 
 	traced
 	ruled

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -136,12 +137,12 @@ func TestReadingAndCollapsingAllocateNothing(t *testing.T) {
 	}
 
 	var c collapser
-	var kept chunk
+	var kept inbox.Chunk
 	writes := make([]write, len(rows))
 	round := func() {
-		kept.reset()
+		kept.Reset()
 		for i, row := range rows {
-			writes[i] = write{to: table.to, op: message.OpUpdate, new: kept.keep(row)}
+			writes[i] = write{to: table.to, op: message.OpUpdate, new: kept.Keep(row)}
 		}
 
 		if sets := c.collapse(writes); len(sets[0].Updates) != 700 {

@@ -14,7 +14,9 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/panics"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 const (
@@ -46,23 +48,23 @@ type copyTask struct {
 
 type tableCopy struct {
 	db.Staged
-	items   *tableState // only for the names of its items
-	state   copyState
+	items   *state.Table // only for the names of its items
+	state   state.Copy
 	rules   *rules.Binding
 	missing atomic.Int32 // tasks that aren't done
 }
 
 // prepareCopy takes a snapshot, and creates or resumes the staging tables.
 func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copier, err error) {
-	c := &copier{owner: r, term: r.state.term, slot: r.state.Slot, turn: make(chan struct{}, 1), workers: min(max(r.sync.Connections, 1), db.MaxSessions-1)}
+	c := &copier{owner: r, term: r.state.Term, slot: r.state.Slot, turn: make(chan struct{}, 1), workers: min(max(r.sync.Connections, 1), db.MaxSessions-1)}
 	if limit := r.sync.Target.Traits().Writers; limit > 0 {
 		c.workers = min(c.workers, limit)
 	}
 
 	tables := make([]*db.Table, min(len(pending), snapshotTables))
-	states := map[db.Name]*tableState{}
+	states := map[db.Name]*state.Table{}
 	for i := range tables {
-		tables[i], states[pending[i].From.Name] = pending[i].From, r.state.tables[pending[i].Name]
+		tables[i], states[pending[i].From.Name] = pending[i].From, r.state.Tables[pending[i].Name]
 	}
 
 	if err := r.awaitVisible(ctx); err != nil {
@@ -83,7 +85,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 		return nil, err
 	}
 
-	if err := r.sync.addWitness(ctx, r.state.Slot, r.state.unsaved); err != nil { // for the view
+	if err := r.sync.addWitness(ctx, r.state.Slot, r.state.Unsaved); err != nil { // for the view
 		return nil, err
 	}
 
@@ -91,7 +93,7 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 	versions := slices.SortedStableFunc(slices.Values(c.snapshot.Tables()), func(a, b *db.Table) int { return cmp.Compare(b.Rows, a.Rows) })
 	for _, version := range versions {
 		table := states[version.Name]
-		if table == nil || !table.isPending() {
+		if table == nil || !table.IsPending() {
 			continue // it was renamed a moment ago
 		}
 
@@ -109,10 +111,10 @@ func (r *run) prepareCopy(ctx context.Context, pending []db.Placement) (_ *copie
 			return nil, err
 		}
 
-		c.add(table, table.staged(cmp.Or(resumed, version)))
+		c.add(table, table.Staged(cmp.Or(resumed, version)))
 	}
 
-	return c, r.term.commit(ctx, 0) // a later commit of this witness would replace the newer one of a range
+	return c, r.term.Commit(ctx, 0) // a later commit of this witness would replace the newer one of a range
 }
 
 // awaitVisible returns when the source shows the transactions before the position. A copy gets only later ones from
@@ -132,11 +134,11 @@ func (r *run) awaitVisible(ctx context.Context) error {
 	return stream.Close()
 }
 
-func (c *copier) add(table *tableState, staged db.Staged) {
-	copied := &tableCopy{Staged: staged, items: &tableState{Name: table.Name}, state: *table.copy, rules: c.owner.state.rules.Bind(staged.From)}
+func (c *copier) add(table *state.Table, staged db.Staged) {
+	copied := &tableCopy{Staged: staged, items: &state.Table{Name: table.Name}, state: *table.Copy, rules: c.owner.state.Rules.Bind(staged.From)}
 	before := len(c.tasks)
-	for number := range table.copy.Ranges {
-		if _, isDone := table.copy.done[number]; !isDone {
+	for number := range table.Copy.Ranges {
+		if _, isDone := table.Copy.Done[number]; !isDone {
 			c.tasks = append(c.tasks, copyTask{copied, number})
 		}
 	}
@@ -152,7 +154,7 @@ func (c *copier) hasUnresumableTable() bool {
 	return slices.ContainsFunc(c.tasks, func(task copyTask) bool { return task.table.From.NeedsOneSnapshot() })
 }
 
-func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tableState, version *db.Table, cascades []db.Cascade) error {
+func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *state.Table, version *db.Table, cascades []db.Cascade) error {
 	err := r.refuseLeak(table, version)
 	if err != nil {
 		return err
@@ -166,39 +168,39 @@ func (r *run) prepareTable(ctx context.Context, snapshot db.Snapshot, table *tab
 	}
 
 	// Forget the earlier copy first, since the target may not undo Stage after a crash.
-	if table.copy != nil {
-		r.state.removeCopy(table)
+	if table.Copy != nil {
+		r.state.RemoveCopy(table)
 		table.NeedsCopy = true
-		r.state.saveTable(table)
-		if err := r.term.commit(ctx, 0); err != nil {
+		r.state.SaveTable(table)
+		if err := r.term.Commit(ctx, 0); err != nil {
 			return err
 		}
 	}
 
-	fitted, err := r.alterer.fitExisting(ctx, table, version)
+	fitted, err := r.alterer.FitExisting(ctx, table, version)
 	if err != nil {
 		return err
 	}
 
-	if fitted.problem != nil {
-		return fault.Permanent(&ProblemsError{[]db.Problem{*fitted.problem}}, "")
+	if fitted.Problem != nil {
+		return check.StopFor([]db.Problem{*fitted.Problem})
 	}
 
-	staged := table.staged(r.alterer.withNullDates(version))
-	staged.Lenders = fitted.lenders
-	if version.Definition != "" && r.state.rules.Bind(version).IsMasked() { // it doesn't hold for masked values
+	staged := table.Staged(r.alterer.WithNullDates(version))
+	staged.Lenders = fitted.Lenders
+	if version.Definition != "" && r.state.Rules.Bind(version).IsMasked() { // it doesn't hold for masked values
 		staged.From = new(*staged.From)
 		staged.From.Definition = ""
 	}
 
-	if err := r.term.session.Stage(ctx, staged); err != nil {
+	if err := r.term.Session.Stage(ctx, staged); err != nil {
 		return err
 	}
 
-	table.NeedsCopy, table.copy = false, &copyState{Table: version, View: snapshot.View(), Ranges: ranges, Cascades: cascades, Estimate: version.Rows}
-	r.state.saveTable(table)
-	r.state.saveCopy(table)
-	return r.term.commit(ctx, 0)
+	table.NeedsCopy, table.Copy = false, &state.Copy{Table: version, View: snapshot.View(), Ranges: ranges, Cascades: cascades, Estimate: version.Rows}
+	r.state.SaveTable(table)
+	r.state.SaveCopy(table)
+	return r.term.Commit(ctx, 0)
 }
 
 // rangeRows gives each connection the same number of ranges, so that none copies the end of a table alone.
@@ -213,23 +215,23 @@ func (r *run) rangeRows(table *db.Table) int64 {
 
 // findResumable returns the version with which a copy continues, or nil if its loaded ranges can't stay. Changes that both
 // they and the log have are applied twice, which only a key makes harmless.
-func (r *run) findResumable(ctx context.Context, table *tableState, version *db.Table) (*db.Table, error) {
+func (r *run) findResumable(ctx context.Context, table *state.Table, version *db.Table) (*db.Table, error) {
 	if table.NeedsCopy || version.NeedsOneSnapshot() {
 		return nil, nil
 	}
 
 	// The first version tells the source in which files the ranges are. New columns come with the log.
-	if source, ok := r.sync.Source.(db.Surveyor); ok && r.sync.isExtended(table.copy.Table, version) {
-		if first := source.Restore(table.copy.Table); first.Spell != nil {
+	if source, ok := r.sync.Source.(db.Surveyor); ok && r.sync.isExtended(table.Copy.Table, version) {
+		if first := source.Restore(table.Copy.Table); first.Spell != nil {
 			version = first
 		}
 	}
 
-	if !r.sync.compare(table.copy.Table, version).IsEmpty() {
+	if !r.sync.compare(table.Copy.Table, version).IsEmpty() {
 		return nil, nil
 	}
 
-	staging, err := r.term.session.Describe(ctx, table.stagingName())
+	staging, err := r.term.Session.Describe(ctx, table.StagingName())
 	if staging == nil {
 		return nil, err
 	}
@@ -243,12 +245,12 @@ func (r *run) findResumable(ctx context.Context, table *tableState, version *db.
 
 // isRetypedByUser reports whether the user has created a table or changed its types since its first copy began. That is
 // a remedy for a value that doesn't fit.
-func (r *run) isRetypedByUser(ctx context.Context, table *tableState, staging *db.Table) (bool, error) {
+func (r *run) isRetypedByUser(ctx context.Context, table *state.Table, staging *db.Table) (bool, error) {
 	if table.Live != nil {
 		return false, nil
 	}
 
-	existing, err := r.term.session.Describe(ctx, table.Name)
+	existing, err := r.term.Session.Describe(ctx, table.Name)
 	return existing != nil && slices.ContainsFunc(existing.Columns, func(is db.Column) bool {
 		at := staging.Find(is.Name)
 		return at >= 0 && (is.Type != staging.Columns[at].Type || is.Size != staging.Columns[at].Size || is.Scale != staging.Columns[at].Scale)
@@ -264,7 +266,7 @@ func (c *copier) run(ctx context.Context) error {
 	group, ctx := panics.WithContext(relay.WithThrottle(ctx, relay.NewThrottle(c.owner.sync.MaxRate)))
 	for range min(c.workers, len(c.tasks)) {
 		group.Go(func() error {
-			session, err := c.owner.sync.store().connect(ctx, c.term)
+			session, err := c.owner.sync.store().Connect(ctx, c.term)
 			if err != nil {
 				return err
 			}
@@ -298,7 +300,7 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 			return err
 		}
 
-		if err := c.commitRows(ctx, session, map[string][]byte{table.items.rangeItem(task.number): strconv.AppendInt(nil, rows, 10)}); err != nil {
+		if err := c.commitRows(ctx, session, map[string][]byte{table.items.RangeItem(task.number): strconv.AppendInt(nil, rows, 10)}); err != nil {
 			return err
 		}
 
@@ -321,7 +323,7 @@ func (c *copier) runTask(ctx context.Context, session db.Session, task copyTask)
 	}
 
 	table.state.IsLoaded = true
-	return c.owner.term.commitIn(ctx, session, c.term, map[string][]byte{copyPrefix + table.items.hash(): encode(table.state)})
+	return c.owner.term.CommitIn(ctx, session, c.term, map[string][]byte{state.CopyPrefix + table.items.Hash(): state.Encode(table.state)})
 }
 
 // maxDeadlocks is how often a range is loaded again before the run fails.

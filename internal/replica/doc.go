@@ -7,17 +7,8 @@
 // A sync doesn't use the pipeline, whose batches have one order, one connection and JSON. It needs binary COPY
 // on several connections, changes to tables inside a commit, and state for thousands of tables.
 //
-// # The fence
-//
-// The target keeps a term. Each run raises it, and each commit compares it in the same transaction. The run's
-// epoch is stored beside it, so a lower epoch of the same route can't claim it.
-//
-//   - Sessions carry their term. A new run ends those of earlier terms before and after its claim, which frees
-//     the locks of a frozen owner.
-//   - A session never connects again, and a new one first compares the term. That fences the statements that
-//     MySQL can't roll back.
-//   - Each attempt to create a slot has a new name. The source can't compare terms, so a run that wakes up late
-//     can then only touch a slot that was given up.
+// This package plans, copies and follows. Of the packages below it, state has the stored state and the fence, and inbox
+// reads the log. sides, alter, cascade, audits, finish and switchover each have one job, and get only what it needs.
 //
 // # Applying changes
 //
@@ -60,19 +51,6 @@
 //
 // The source applies exclusions itself, by the names that a rules.Excluder gives it. A version that it has described
 // before it knew a new name is discarded, and so is a stream.
-//
-// # A log without cascades
-//
-// MySQL before 9.6 and MariaDB log the change of a parent, but not what its foreign keys do. So each table stores the
-// cascades that can reach it, as they were in the view of its copy. If one of them changes, the table is stale.
-//
-// The follower deletes or updates the rows that refer to the parent. For the next level, it first reads their keys from
-// the target. That needs a middle table with exactly the rows of that moment, so tables are copied level by level: a
-// table's view is after the last row that was read of those above it.
-//
-// A row of a copy may be later than a cascade. Deleting it or setting it to NULL is harmless: if it refers to that value
-// afterwards, a later change in the log brings it back. But the log lacks the rows of ON UPDATE CASCADE, and a cycle has no
-// first level. If these meet a copy, the table is read again in one snapshot. All else that can't be proved makes it stale.
 //
 // # A log without migrations
 //

@@ -3,25 +3,19 @@ package replica
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
-
-// inheritExclusions makes rules of the patterns that an earlier release has stored in its scope.
-func (s *state) inheritExclusions() {
-	if patterns := s.scope.Selection.ExcludedColumns; len(patterns) > 0 && s.Format < excludingFormat {
-		s.rules = s.rules.Inheriting(patterns, slices.Collect(maps.Values(s.knownVersions())), s.Position)
-	}
-}
 
 func (s *Sync) withExclusions(stored rules.Set) rules.Set {
 	return stored.Excluding(s.Selection.ExcludedColumns, s.CopyExcluded)
 }
 
-// applyExclusions makes the source leave out what the stored and the given rules exclude, and returns them all.
+// ApplyExclusions makes the source leave out what the stored and the given rules exclude, and returns them all.
 func (s *Sync) applyExclusions(stored rules.Set) rules.Set {
 	all := s.withExclusions(stored)
 	s.Excluder.Store(all)
@@ -63,7 +57,7 @@ func (s *Sync) checkExclusions(ctx context.Context, all rules.Set, earlier map[s
 			return nil, err
 		}
 
-		problems = append(problems, slices.DeleteFunc(derived, isGrave)...)
+		problems = append(problems, slices.DeleteFunc(derived, check.IsGrave)...)
 	}
 
 	return problems, nil
@@ -123,8 +117,8 @@ func (s *Sync) sampleOnce(ctx context.Context, sampler db.Sampler, table *db.Tab
 
 // RecallExclusions makes the source leave out the columns that the target remembers.
 func (s *Sync) RecallExclusions(ctx context.Context) error {
-	return s.store().withState(ctx, func(_ db.Session, known *state) error {
-		s.applyExclusions(known.rules)
+	return s.store().WithState(ctx, func(_ db.Session, known *state.State) error {
+		s.applyExclusions(known.Rules)
 		return nil
 	})
 }
@@ -144,7 +138,7 @@ func (s *Sync) WarnOfPatterns(ctx context.Context, placements []db.Placement) {
 // noteExcluded completes the versions that an earlier release has stored.
 func (r *run) noteExcluded(placements []db.Placement) {
 	for _, placement := range placements {
-		table, present := r.state.tables[placement.Name], placement.From
+		table, present := r.state.Tables[placement.Name], placement.From
 		if table == nil || table.Live == nil || len(table.Live.Excluded) > 0 || len(present.Excluded) == 0 {
 			continue
 		}
@@ -152,15 +146,15 @@ func (r *run) noteExcluded(placements []db.Placement) {
 		if table.Live.ID == present.ID && db.HasSameColumns(table.Live, present) {
 			table.Live = new(*table.Live)
 			table.Live.Excluded = present.Excluded
-			r.state.saveTable(table)
+			r.state.SaveTable(table)
 		}
 	}
 }
 
 // refuseLeak comes before a new copy of a table. It stops the sync if an excluded column may have got a name that no
 // rule could follow, as when another table replaces its own.
-func (r *run) refuseLeak(table *tableState, version *db.Table) error {
-	return stopFor(r.sync.findLeaks(table.newest(), version))
+func (r *run) refuseLeak(table *state.Table, version *db.Table) error {
+	return check.StopFor(r.sync.findLeaks(table.Newest(), version))
 }
 
 // findLeaks returns the columns that may have the values of one that the user still wants to leave out. before may be nil.

@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -81,7 +82,7 @@ func (f *follower) fetchIncomplete(ctx context.Context) (err error) {
 	}
 
 	f.incomplete = f.incomplete[:0]
-	if err := f.sync.addWitness(ctx, f.state.Slot, f.state.unsaved); err != nil {
+	if err := f.sync.addWitness(ctx, f.state.Slot, f.state.Unsaved); err != nil {
 		return err
 	}
 
@@ -101,15 +102,15 @@ func (f *follower) fetch(ctx context.Context, to *destination) error {
 	}
 	defer snapshot.Close()
 
-	var found chunk
+	var found inbox.Chunk
 	for values := range slices.Chunk(to.incomplete, fetchRows*len(to.From.Key)) {
 		var writes []write
-		found.reset()
-		err := f.sync.Source.Lookup(ctx, to.From, rowsWithKeys(to.From, values), to.editor.Passing(func(row db.Row) error {
-			writes = append(writes, write{to: to, op: message.OpUpdate, new: found.keep(row)})
+		found.Reset()
+		err := f.sync.Source.Lookup(ctx, to.From, inbox.RowsWithKeys(to.From, values), to.editor.Passing(func(row db.Row) error {
+			writes = append(writes, write{to: to, op: message.OpUpdate, new: found.Keep(row)})
 			return nil
 		}))
-		if err == nil && f.state.rules.IsActive() { // masked values may have got one of these names
+		if err == nil && f.state.Rules.IsActive() { // masked values may have got one of these names
 			err = f.checkUnaltered(ctx, to)
 		}
 
@@ -132,26 +133,12 @@ func (f *follower) applyFetched(ctx context.Context, writes []write) error {
 			return err
 		}
 
-		if err := f.term.commitIn(ctx, f.session, f.state.term, items); err != nil {
+		if err := f.term.CommitIn(ctx, f.session, f.state.Term, items); err != nil {
 			return err
 		}
 	}
 
 	return f.applyWrites(ctx, writes)
-}
-
-func rowsWithKeys(table *db.Table, values [][]byte) (rows []db.Row) {
-	width := len(table.Columns)
-	cells := make(db.Row, len(values)/len(table.Key)*width)
-	for key := range slices.Chunk(values, len(table.Key)) {
-		for i, column := range table.Key {
-			cells[column] = key[i]
-		}
-
-		rows, cells = append(rows, cells[:width]), cells[width:]
-	}
-
-	return rows
 }
 
 // checkUnaltered ends the round unless the source still has the columns of a staging table.

@@ -8,17 +8,15 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/replica/alter"
+	"github.com/mqbridge/mqb/internal/replica/audits"
+	"github.com/mqbridge/mqb/internal/replica/cascade"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
-const (
-	// commitPace is the shortest time between two commits of a few changes. It spreads the cost of a commit.
-	commitPace = 10 * time.Millisecond
-	// idlePace is the same for commits that only move the position, and for commits during a backlog.
-	idlePace = 500 * time.Millisecond
-	// surveyShare slows the commits down if the catalog is large, so that a survey takes at most this part of the time.
-	surveyShare   = 5
-	maxSurveyPace = 10 * time.Second
-)
+// surveyShare slows the commits down if the catalog is large, so that a survey takes at most this part of the time.
+const surveyShare, maxSurveyPace = 5, 10 * time.Second
 
 // errDrained ends a run with Job.Drains.
 var errDrained = errors.New("the target has caught up")
@@ -28,14 +26,14 @@ type follower struct {
 	sync *Sync
 	run  *run
 	// These are the run's. None is replaced during a round.
-	state    *state
-	term     *tenure
+	state    *state.State
+	term     *state.Term
 	session  db.Session
-	alterer  *tableAlterer
-	audit    *Audit
+	alterer  *alter.Alterer
+	audit    *audits.Handle
 	findings *findings
 
-	inbox *inbox
+	inbox *inbox.Inbox
 	// copied is closed when the copy in the background ends. It is nil without one.
 	copied <-chan struct{}
 	// byID has the tables that get changes, by their ID in the source.
@@ -64,16 +62,16 @@ type follower struct {
 	observed   *observation // waits until the stream has passed it
 
 	// masked has the rows that the rules have made of the present changes, and plainKeys some of their keys in the source.
-	masked     chunk
+	masked     inbox.Chunk
 	plainKeys  map[maskedKey][]byte
 	lastRename db.Position
 
-	cascades *cascadeApplier
+	cascades *cascade.Applier
 }
 
 // followed is a table with its destinations. Each may be nil.
 type followed struct {
-	*tableState
+	*state.Table
 	live, staging *destination
 	// alteredAt is when the stream last brought a new version.
 	alteredAt time.Time
@@ -85,11 +83,11 @@ type followed struct {
 // follow applies changes until the tables change, or until copied is closed. It returns nil only if the run drains.
 func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	f := &follower{
-		sync: r.sync, run: r, state: r.state, term: r.term, session: r.term.session, alterer: r.alterer, audit: &r.audit, findings: r.findings,
+		sync: r.sync, run: r, state: r.state, term: r.term, session: r.term.Session, alterer: r.alterer, audit: &r.audit, findings: r.findings,
 		copied: copied, byID: map[string]*followed{}, plainKeys: map[maskedKey][]byte{}, isJoining: copied == nil && r.state.Until != "", reached: r.state.Position,
 	}
 	if f.isJoining {
-		f.reached, f.waits = r.state.Rewind, r.state.has(isAwaited)
+		f.reached, f.waits = r.state.Rewind, r.state.Has(state.IsAwaited)
 		f.ahead.until = r.state.Until
 	}
 
@@ -100,18 +98,18 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 	}
 	defer stream.Close()
 
-	f.inbox = newInbox(stream)
+	f.inbox = inbox.New(stream)
 
 	// Other targets can't alter a table that the open transaction has written, so they hold nothing back.
 	if r.sync.Target.Traits().AltersInTransaction {
-		f.inbox.awaitsColumns, f.survey.mark = true, r.state.GoneAt
+		f.inbox.AwaitsColumns, f.survey.mark = true, r.state.GoneAt
 	}
 
 	f.addTables()
 	f.watchCascades()
 
 	observations := make(chan *observation)
-	group.Go(func() error { return f.inbox.read(streaming) })
+	group.Go(func() error { return f.inbox.Read(streaming) })
 	group.Go(func() error { return r.watch(streaming, observations) })
 	group.Go(func() error { return f.explainRefusal(f.applyAll(streaming, observations)) })
 	if err = group.Wait(); errors.Is(err, errDrained) {
@@ -123,32 +121,32 @@ func (r *run) follow(ctx context.Context, copied <-chan struct{}) error {
 
 func (f *follower) addTables() {
 	if f.reached != f.state.Position {
-		f.inbox.applied = db.View(f.state.Position)
+		f.inbox.Applied = db.View(f.state.Position)
 	}
 
-	for _, table := range f.state.tables {
-		entry := &followed{tableState: table}
-		if table.isFollowed() {
+	for _, table := range f.state.Tables {
+		entry := &followed{Table: table}
+		if table.IsFollowed() {
 			entry.live = &destination{Placement: db.Placement{Name: table.Name}, table: entry}
 			f.destinations = append(f.destinations, entry.live)
-			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
+			f.byID[table.Live.ID], f.inbox.Versions[table.Live.ID] = entry, table.Live
 		}
 
 		if table.IsGone && !f.sync.isSurveyed() && f.byID[table.Live.ID] == nil { // the log tells when its name returns
-			f.byID[table.Live.ID], f.inbox.versions[table.Live.ID] = entry, table.Live
+			f.byID[table.Live.ID], f.inbox.Versions[table.Live.ID] = entry, table.Live
 		}
 
-		if f.isJoining && table.copy != nil {
-			version := table.copy.Table
-			entry.staging = &destination{Placement: db.Placement{Name: table.stagingName()}, table: entry, isStaging: true}
+		if f.isJoining && table.Copy != nil {
+			version := table.Copy.Table
+			entry.staging = &destination{Placement: db.Placement{Name: table.StagingName()}, table: entry, isStaging: true}
 			f.destinations = append(f.destinations, entry.staging)
-			f.byID[version.ID], f.inbox.versions[version.ID], f.inbox.copied[version.ID] = entry, version, table.copy.View
+			f.byID[version.ID], f.inbox.Versions[version.ID], f.inbox.Copied[version.ID] = entry, version, table.Copy.View
 		}
 	}
 }
 
 func (f *follower) applyAll(ctx context.Context, observations <-chan *observation) error {
-	idle, pace := time.NewTicker(idlePace), time.NewTimer(0)
+	idle, pace := time.NewTicker(state.IdlePace), time.NewTimer(0)
 	defer idle.Stop()
 	defer pace.Stop()
 
@@ -156,10 +154,10 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 		return err
 	}
 
-	taken := &chunk{}
+	taken := &inbox.Chunk{}
 	for {
 		// A commit waits for the disk, and the target does nothing else meanwhile.
-		if time.Since(f.lastCommit) >= idlePace || !f.inbox.hasBacklog() {
+		if time.Since(f.lastCommit) >= state.IdlePace || !f.inbox.HasBacklog() {
 			if err := f.commitIfDue(ctx); err != nil {
 				return err
 			}
@@ -171,17 +169,17 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 		}
 
 		select {
-		case <-f.inbox.arrived:
+		case <-f.inbox.Arrived:
 			select {
 			case <-pace.C:
-			case <-f.inbox.full:
+			case <-f.inbox.Full:
 			case <-f.run.job.DrainsAfter: // applications are waiting
 			case <-ctx.Done():
 				return ctx.Err()
 			}
 
-			pace.Reset(min(max(commitPace, surveyShare*f.survey.took), maxSurveyPace))
-			taken = f.inbox.take(taken)
+			pace.Reset(min(max(state.CommitPace, surveyShare*f.survey.took), maxSurveyPace))
+			taken = f.inbox.Take(taken)
 			if err := f.applyChunk(ctx, taken); err != nil {
 				f.noteRewrites(taken)
 				return err
@@ -196,33 +194,33 @@ func (f *follower) applyAll(ctx context.Context, observations <-chan *observatio
 	}
 }
 
-func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
+func (f *follower) applyChunk(ctx context.Context, taken *inbox.Chunk) error {
 	if err := f.followStreamedRenames(ctx); err != nil {
 		return err
 	}
 
-	if len(taken.changes) > 0 {
+	if len(taken.Changes) > 0 {
 		if err := f.checkSurvey(ctx, f.surveyCatalog); err != nil {
 			return err
 		}
 	}
 
-	f.survey.heldBytes += taken.size()
+	f.survey.heldBytes += taken.Size()
 	done := 0
-	applyUntil := func(end boundary) error {
-		if err := f.applyChanges(ctx, taken.changes[done:end.changes]); err != nil {
+	applyUntil := func(end inbox.Boundary) error {
+		if err := f.applyChanges(ctx, taken.Changes[done:end.Changes]); err != nil {
 			return err
 		}
 
-		done, f.isInside = end.changes, false
-		if reached := db.Position(end.position); f.sync.Source.HasReached(reached, f.reached) {
-			f.reached, f.evidence = reached, db.Evidence(end.evidence)
+		done, f.isInside = end.Changes, false
+		if reached := db.Position(end.Position); f.sync.Source.HasReached(reached, f.reached) {
+			f.reached, f.evidence = reached, db.Evidence(end.Evidence)
 		}
 
 		return nil
 	}
 
-	for _, cut := range taken.cuts {
+	for _, cut := range taken.Cuts {
 		if err := applyUntil(cut); err != nil {
 			return err
 		}
@@ -232,13 +230,13 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 		}
 	}
 
-	if len(taken.last.position) > 0 {
-		if err := applyUntil(taken.last); err != nil {
+	if len(taken.Last.Position) > 0 {
+		if err := applyUntil(taken.Last); err != nil {
 			return err
 		}
 	}
 
-	if done == len(taken.changes) {
+	if done == len(taken.Changes) {
 		return nil
 	}
 
@@ -248,7 +246,7 @@ func (f *follower) applyChunk(ctx context.Context, taken *chunk) error {
 	}
 
 	f.isInside = true
-	return f.applyChanges(ctx, taken.changes[done:])
+	return f.applyChanges(ctx, taken.Changes[done:])
 }
 
 // commitIfDue does what is only possible between two transactions of the source.
@@ -283,7 +281,7 @@ func (f *follower) commitIfDue(ctx context.Context) error {
 		stored = f.state.Rewind
 	}
 
-	if len(f.touched) > 0 || len(f.state.unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= idlePace) {
+	if len(f.touched) > 0 || len(f.state.Unsaved) > 0 || f.reached != stored && (isObserved || time.Since(f.lastCommit) >= state.IdlePace) {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
@@ -314,7 +312,7 @@ func (f *follower) commitReached(ctx context.Context) error {
 		f.state.GoneAt = ""
 	}
 
-	if err := f.term.commit(ctx, f.rows); err != nil {
+	if err := f.term.Commit(ctx, f.rows); err != nil {
 		return err
 	}
 
@@ -328,9 +326,9 @@ func (f *follower) commitReached(ctx context.Context) error {
 
 	f.rows, f.touched, f.lastCommit = 0, f.touched[:0], time.Now()
 	if f.state.Rewind != "" {
-		f.inbox.stream.Confirm(f.state.Rewind)
+		f.inbox.Stream.Confirm(f.state.Rewind)
 	} else {
-		f.inbox.stream.Confirm(f.state.Position)
+		f.inbox.Stream.Confirm(f.state.Position)
 	}
 
 	return nil

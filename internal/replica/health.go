@@ -9,14 +9,13 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/sides"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
-const (
-	// sourceTimeout keeps a source that hangs from hiding what the target knows.
-	sourceTimeout = 30 * time.Second
-	// commitWatch is how long Health waits for a commit, if no server can tell whether the sync runs.
-	commitWatch = 2 * time.Second
-)
+// commitWatch is how long Health waits for a commit, if no server can tell whether the sync runs.
+const commitWatch = 2 * time.Second
 
 // Health is what the two servers say about a sync at this moment.
 type Health struct {
@@ -34,17 +33,17 @@ type Health struct {
 // Health disturbs no running sync. Its error is about the target.
 func (s *Sync) Health(ctx context.Context) (health Health, err error) {
 	health.LagBytes = -1
-	err = s.store().withState(ctx, func(session db.Session, known *state) (err error) {
+	err = s.store().WithState(ctx, func(session db.Session, known *state.State) (err error) {
 		if known.IsFinished {
 			health.IsRunning = new(false)
 			return nil
 		}
 
-		asking, cancel := context.WithTimeout(ctx, sourceTimeout)
+		asking, cancel := context.WithTimeout(ctx, check.SourceTimeout)
 		defer cancel()
 
 		log, obstacle := s.inspectLog(asking, session, known)
-		health.Behind, health.Obstacle, health.StartsOver = log.Behind, obstacle, nextIntent(known) == toStartOver
+		health.Behind, health.Obstacle, health.StartsOver = log.Behind, obstacle, sides.NextIntent(known) == sides.ToStartOver
 		if measurer, ok := s.Source.(db.Measurer); ok && obstacle == nil && known.Position != "" {
 			var now db.Position
 			if now, health.Obstacle = s.Source.Now(asking); health.Obstacle == nil {
@@ -61,25 +60,25 @@ func (s *Sync) Health(ctx context.Context) (health Health, err error) {
 
 // CheckLog returns an error if the sync has begun, and the source no longer has the changes that it needs.
 func (s *Sync) CheckLog(ctx context.Context) error {
-	err := s.store().withState(ctx, func(session db.Session, known *state) error {
+	err := s.store().WithState(ctx, func(session db.Session, known *state.State) error {
 		_, err := s.inspectLog(ctx, session, known)
 		return err
 	})
-	if errors.Is(err, ErrNoSync) {
+	if errors.Is(err, state.ErrNoSync) {
 		return nil
 	}
 
 	return err
 }
 
-func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state) (log db.LogState, err error) {
-	_, err = s.sides().recognizeSource(ctx, known, nextIntent(known))
+func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state.State) (log db.LogState, err error) {
+	_, err = s.sides().RecognizeSource(ctx, known, sides.NextIntent(known))
 	inspector, ok := s.Source.(db.Inspector)
-	if err != nil || !ok || known.Position == "" || nextIntent(known) == toStartOver {
+	if err != nil || !ok || known.Position == "" || sides.NextIntent(known) == sides.ToStartOver {
 		return log, err
 	}
 
-	if log, err = inspector.InspectLog(ctx, known.Slot, known.delivered()); err == nil && known.Gap != "" {
+	if log, err = inspector.InspectLog(ctx, known.Slot, known.Delivered()); err == nil && known.Gap != "" {
 		return log, s.explainGap(ctx, known, &fault.Error{Class: fault.ClassGap, Err: errors.New("the last run has stopped: " + known.Gap)})
 	}
 
@@ -88,7 +87,7 @@ func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state)
 	}
 
 	// A running sync lets the source delete its log, perhaps just after the position was read.
-	if later, err := loadState(ctx, session, headItem); err != nil || later.Position != known.Position {
+	if later, err := state.Load(ctx, session, state.HeadItem); err != nil || later.Position != known.Position {
 		return log, err
 	}
 
@@ -96,7 +95,7 @@ func (s *Sync) inspectLog(ctx context.Context, session db.Session, known *state)
 }
 
 // findRun asks the target for its sessions. Otherwise a stream or a commit shows a run.
-func findRun(ctx context.Context, session db.Session, known *state, log db.LogState) (isRunning *bool, err error) {
+func findRun(ctx context.Context, session db.Session, known *state.State, log db.LogState) (isRunning *bool, err error) {
 	if finder, ok := session.(db.RunFinder); ok {
 		if hasRun, err := finder.HasRun(ctx); !errors.Is(err, errors.ErrUnsupported) {
 			return &hasRun, err
@@ -104,7 +103,7 @@ func findRun(ctx context.Context, session db.Session, known *state, log db.LogSt
 	}
 
 	// A run has no stream during its first copy.
-	if log.IsRead || log.IsUnread && !known.has((*tableState).isPending) {
+	if log.IsRead || log.IsUnread && !known.Has((*state.Table).IsPending) {
 		return &log.IsRead, nil
 	}
 
@@ -112,13 +111,13 @@ func findRun(ctx context.Context, session db.Session, known *state, log db.LogSt
 		return nil, err
 	}
 
-	later, err := loadState(ctx, session)
+	later, err := state.Load(ctx, session)
 	if err != nil {
 		return nil, err
 	}
 
-	hasCopied := later.has(func(table *tableState) bool {
-		before := known.tables[table.Name]
+	hasCopied := later.Has(func(table *state.Table) bool {
+		before := known.Tables[table.Name]
 		return before == nil || statusOf(before).Copied != statusOf(table).Copied
 	})
 	if hasCopied || later.Position != known.Position {
@@ -128,14 +127,14 @@ func findRun(ctx context.Context, session db.Session, known *state, log db.LogSt
 	return nil, nil
 }
 
-// UnreadSlots returns the slots in the source that nobody reads, except that of this sync.
+// UnreadSlots returns the slots in the source that nobody reads, except this sync's.
 func (s *Sync) UnreadSlots(ctx context.Context) ([]db.UnreadSlot, error) {
 	lister, ok := s.Source.(db.SlotLister)
 	if !ok {
 		return nil, nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, check.SourceTimeout)
 	defer cancel()
 
 	slots, err := lister.UnreadSlots(ctx)

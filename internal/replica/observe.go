@@ -8,6 +8,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // observation is what the source and the operator said before the log reached mark.
@@ -36,12 +37,12 @@ func (r *run) watch(ctx context.Context, observations chan<- *observation) error
 
 	for drains, drainsAfter := r.job.Drains, r.job.DrainsAfter; ; {
 		seen := &observation{began: time.Now(), endsDrain: drains}
-		asked, err := loadState(ctx, session, requestItem)
+		asked, err := state.Load(ctx, session, state.RequestItem)
 		if err != nil {
 			return err
 		}
 
-		seen.request = asked.request.ID
+		seen.request = asked.Asked.ID
 		if !r.sync.isSurveyed() {
 			if seen.tables, err = r.sync.Source.Tables(ctx); err != nil {
 				return err
@@ -74,20 +75,20 @@ func (f *follower) reconcile(ctx context.Context) error {
 		seen.tables = f.survey.tables
 	}
 
-	isComplete, needsPlan := true, seen.request != f.state.Request && seen.request != f.state.request.ID
-	isPresent := make(map[*tableState]bool, len(seen.tables))
+	isComplete, needsPlan := true, seen.request != f.state.Request && seen.request != f.state.Asked.ID
+	isPresent := make(map[*state.Table]bool, len(seen.tables))
 	for _, version := range seen.tables {
-		table, namesake := f.byID[version.ID], f.state.tables[f.run.place(version)]
+		table, namesake := f.byID[version.ID], f.state.Tables[f.run.place(version)]
 		switch {
-		case table == nil && namesake != nil && namesake.isFollowed():
+		case table == nil && namesake != nil && namesake.IsFollowed():
 			f.findings.staleTables[namesake.Live.ID] = replacedTable
 			return errReplan
 		case table == nil || table.IsGone:
-			needsPlan = needsPlan || !f.state.isRefused(f.run.place(version))
-		case table.mayBeNewer(version, seen.began) && !f.sync.isSurveyed() || table.copy != nil:
-			isPresent[table.tableState], isComplete = true, false
+			needsPlan = needsPlan || !f.state.IsRefused(f.run.place(version))
+		case table.mayBeNewer(version, seen.began) && !f.sync.isSurveyed() || table.Copy != nil:
+			isPresent[table.Table], isComplete = true, false
 		default:
-			isPresent[table.tableState] = true
+			isPresent[table.Table] = true
 			if err := f.adoptObserved(ctx, table, version); err != nil {
 				return err
 			}
@@ -95,19 +96,19 @@ func (f *follower) reconcile(ctx context.Context) error {
 	}
 
 	for _, table := range f.byID {
-		if !isPresent[table.tableState] && table.copy == nil && !table.NeedsCopy && !table.IsGone {
-			f.run.markGone(table.tableState)
+		if !isPresent[table.Table] && table.Copy == nil && !table.NeedsCopy && !table.IsGone {
+			f.run.markGone(table.Table)
 			table.live, needsPlan = nil, true
 		}
 	}
 
-	if len(f.state.unsaved) > 0 {
+	if len(f.state.Unsaved) > 0 {
 		if err := f.commitReached(ctx); err != nil {
 			return err
 		}
 	}
 
-	f.audit.noteObserved(seen.began)
+	f.audit.NoteObserved(seen.began)
 	if !needsPlan {
 		f.findings.noteProgress()
 	}
@@ -119,7 +120,7 @@ func (f *follower) reconcile(ctx context.Context) error {
 	case seen.endsDrain && isComplete && drained != nil:
 		f.isDrained = true
 		return drained
-	case len(f.state.refused) > 0 && time.Since(f.run.plannedAt) > f.run.recheckPace:
+	case len(f.state.Refused) > 0 && time.Since(f.run.plannedAt) > f.run.recheckPace:
 		return errReplan
 	}
 

@@ -3,13 +3,14 @@ package replica
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/replica/sides"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // Phase says how far a table is.
@@ -34,10 +35,10 @@ const (
 type Status struct {
 	// Slot is empty if there is no sync.
 	Slot string `json:"slot"`
-	// Position is that of the tables that are following.
+	// Position is shared by the tables that are following.
 	Position   db.Position   `json:"position"`
 	IsFinished bool          `json:"finished"`
-	Scope      Scope         `json:"scope"`
+	Scope      state.Scope   `json:"scope"`
 	Tables     []TableStatus `json:"tables"`
 	// Rules describes the filters, masks and exclusions.
 	Rules []string `json:"rules,omitempty"`
@@ -45,7 +46,7 @@ type Status struct {
 
 // TableStatus is a table in a Status.
 type TableStatus struct {
-	// Name is that in the target.
+	// Name is its name in the target.
 	Name  db.Name `json:"name"`
 	Phase Phase   `json:"phase"`
 	// Copied counts the rows of a copy so far, and Estimate all of them.
@@ -56,7 +57,7 @@ type TableStatus struct {
 	// Unlogged says which of its changes can't be followed, in any phase.
 	Unlogged *db.Problem `json:"unlogged,omitempty"`
 	// Audit is nil if the table was not audited since its last copy or repair.
-	Audit *AuditResult `json:"audit,omitempty"`
+	Audit *state.AuditResult `json:"audit,omitempty"`
 	// HasCascades means that the sync derives some changes from the rows that the target has.
 	HasCascades bool `json:"-"`
 }
@@ -66,21 +67,21 @@ func (t TableStatus) IsFollowed() bool { return t.Phase == PhaseFollowing || t.P
 
 // ReadStatus reads the status through a session of the target.
 func ReadStatus(ctx context.Context, session db.Session) (Status, error) {
-	known, err := loadState(ctx, session)
+	known, err := state.Load(ctx, session)
 	if err != nil {
 		return Status{}, err
 	}
 
-	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.scope}
-	for _, rule := range known.rules.Active() {
+	status := Status{Slot: known.Slot, Position: known.Position, IsFinished: known.IsFinished, Scope: known.Scope}
+	for _, rule := range known.Rules.Active() {
 		status.Rules = append(status.Rules, rule.String())
 	}
 
-	for _, table := range known.sorted(func(*tableState) bool { return true }) {
+	for _, table := range known.Sorted(func(*state.Table) bool { return true }) {
 		status.Tables = append(status.Tables, auditedStatus(known, table))
 	}
 
-	for _, table := range known.refused {
+	for _, table := range known.Refused {
 		status.Tables = append(status.Tables, TableStatus{Name: table.Name, Phase: PhaseRefused, Reason: table.Problem})
 	}
 
@@ -105,44 +106,34 @@ func (s *Sync) Status(ctx context.Context) (Status, error) {
 	return status, err
 }
 
-// ReadPosition returns only Status.Position, which is much cheaper.
-func ReadPosition(ctx context.Context, session db.Session) (db.Position, error) {
-	known, err := loadState(ctx, session, headItem)
-	if err != nil {
-		return "", err
-	}
-
-	return known.Position, nil
-}
-
 // auditedStatus is the status of a table with its AuditResult.
-func auditedStatus(known *state, table *tableState) TableStatus {
+func auditedStatus(known *state.State, table *state.Table) TableStatus {
 	status := statusOf(table)
 	if table.Live != nil && !table.IsGone {
-		status.Audit = known.audits[table.auditItem()]
+		status.Audit = known.Audits[table.AuditItem()]
 	}
 
 	return status
 }
 
-func statusOf(t *tableState) TableStatus {
+func statusOf(t *state.Table) TableStatus {
 	status := TableStatus{Name: t.Name, Phase: PhaseFollowing, Reason: t.Stale, Unlogged: t.Unlogged, HasCascades: len(t.Cascades) > 0}
 	switch {
 	case t.IsGone:
 		status.Phase, status.Unlogged = PhaseGone, nil
 	case t.NeedsCopy:
 		status.Phase = PhaseWaiting
-	case t.copy != nil:
-		for _, rows := range t.copy.done {
+	case t.Copy != nil:
+		for _, rows := range t.Copy.Done {
 			status.Copied += rows
 		}
 
-		status.Phase, status.Estimate = PhaseCopying, max(t.copy.Estimate, status.Copied)
-		if len(t.copy.done) == len(t.copy.Ranges) {
+		status.Phase, status.Estimate = PhaseCopying, max(t.Copy.Estimate, status.Copied)
+		if len(t.Copy.Done) == len(t.Copy.Ranges) {
 			status.Phase, status.Estimate = PhaseIndexing, status.Copied
 		}
 
-		if t.copy.IsLoaded {
+		if t.Copy.IsLoaded {
 			status.Phase = PhaseCatchingUp
 		}
 	case t.Unlogged != nil:
@@ -155,150 +146,65 @@ func statusOf(t *tableState) TableStatus {
 // Recopy asks the present or the next run to copy the tables that match some patterns again. Without
 // patterns, it asks for all tables and a new start in the log, which closes a gap.
 func (s *Sync) Recopy(ctx context.Context, patterns []string) error {
-	return s.store().withState(ctx, func(session db.Session, known *state) error {
+	return s.store().WithState(ctx, func(session db.Session, known *state.State) error {
 		if err := s.checkRecopy(ctx, session, known, len(patterns) == 0); err != nil {
 			return err
 		}
 
 		for _, pattern := range patterns {
-			if !known.has(func(t *tableState) bool { return t.isNamedBy([]string{pattern}) }) {
+			if !known.Has(func(t *state.Table) bool { return t.IsNamedBy([]string{pattern}) }) {
 				return fault.Permanent(fmt.Errorf("no table that was copied matches %q", pattern), "mqbctl sync status lists the tables")
 			}
 		}
 
-		asked := request{ID: rand.Text(), Patterns: patterns, StartsOver: len(patterns) == 0}
-		if open := known.request; open.ID != known.Request {
+		asked := state.Request{ID: rand.Text(), Patterns: patterns, StartsOver: len(patterns) == 0}
+		if open := known.Asked; open.ID != known.Request {
 			asked.Patterns, asked.StartsOver = append(open.Patterns, patterns...), asked.StartsOver || open.StartsOver
 		}
 
-		return session.Commit(ctx, db.Update{Items: map[string][]byte{requestItem: encode(asked)}})
+		return session.Commit(ctx, db.Update{Items: map[string][]byte{state.RequestItem: state.Encode(asked)}})
 	})
 }
 
-func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state, startsOver bool) error {
+func (s *Sync) checkRecopy(ctx context.Context, session db.Session, known *state.State, startsOver bool) error {
 	if known.IsFinished {
-		return s.store().errAlreadyFinished()
+		return s.store().FinishedError()
 	}
 
-	purpose := nextIntent(known)
+	purpose := sides.NextIntent(known)
 	if startsOver {
-		purpose = toStartOver
+		purpose = sides.ToStartOver
 	}
 
 	// The tables are those that the run will find. Only the target knows its scope.
-	scoped := &Sync{Source: s.Source, Target: s.Target, Settings: Settings{Scope: known.scope}}
+	scoped := &Sync{Source: s.Source, Target: s.Target, Settings: Settings{Scope: known.Scope}}
 	tables, err := scoped.Placements(ctx)
 	if err != nil {
 		return err
 	}
 
 	tables = slices.DeleteFunc(tables, func(table db.Placement) bool {
-		return known.tables[table.Name] == nil || known.tables[table.Name].IsGone
+		return known.Tables[table.Name] == nil || known.Tables[table.Name].IsGone
 	})
-	_, err = s.sides().requireSides(ctx, session, known, tables, purpose)
+	_, err = s.sides().Require(ctx, session, known, tables, purpose)
 	return err
 }
 
 // CheckRepair returns an error unless the rows of some tables may be made equal to the source's.
 func (s *Sync) CheckRepair(ctx context.Context, session db.Session, tables []db.Placement) error {
-	known, err := loadState(ctx, session)
+	known, err := state.Load(ctx, session)
 	if err != nil {
 		return err
 	}
 
-	found, err := s.sides().requireSides(ctx, session, known, tables, toRepair)
+	found, err := s.sides().Require(ctx, session, known, tables, sides.ToRepair)
 	if err != nil {
 		return err
 	}
 
-	for _, warning := range slices.Concat(found.source.unread, found.target.unread) {
+	for _, warning := range slices.Concat(found.Source.Unread, found.Target.Unread) {
 		s.Log.Warn(warning.What, "fix", warning.Fix)
 	}
 
-	return s.sides().proveRelated(ctx, found)
-}
-
-// End ends a sync for good, and lets the source delete its log. The target keeps its tables. With isFinished,
-// it also keeps a mark that stops each later run. Otherwise a later run begins a new sync.
-func (s *Sync) End(ctx context.Context, isFinished bool) error { return s.end(ctx, isFinished, true) }
-
-// Forget is End for a source that is gone. It doesn't connect to it.
-func (s *Sync) Forget(ctx context.Context) error { return s.end(ctx, false, false) }
-
-func (s *Sync) end(ctx context.Context, isFinished, hasSource bool) error {
-	return s.store().withState(ctx, func(session db.Session, known *state) error {
-		return s.endKnown(ctx, session, known, isFinished, hasSource)
-	})
-}
-
-// endFinished leaves alone a new sync that has got the same name while this process was frozen.
-func (s *Sync) endFinished(ctx context.Context) error {
-	return s.store().withState(ctx, func(session db.Session, known *state) error {
-		if !known.IsFinished {
-			return nil
-		}
-
-		if err := s.endKnown(ctx, session, known, true, true); err != nil {
-			return err
-		}
-
-		return s.bequeathState(ctx, session)
-	})
-}
-
-func (s *Sync) endKnown(ctx context.Context, session db.Session, known *state, isFinished, hasSource bool) error {
-	term := s.store().newTerm(known, termClaim{Owner: Owner{ID: rand.Text()}})
-	defer term.closeSession()
-
-	if hasSource {
-		if _, err := s.sides().requireSides(ctx, session, known, s.sides().ownedTables(known), toEnd); err != nil {
-			return err
-		}
-
-		s.warnOfMissingSlot(ctx, known)
-	}
-
-	if err := term.takeTerm(ctx); err != nil {
-		return err
-	}
-
-	if err := s.fences().settleSwitch(ctx, term, hasSource); err != nil {
-		return err
-	}
-
-	s.keepRenamePosition(term.state)
-
-	// The mark comes first, so that a route that is still there doesn't create the slot again.
-	if err := term.markFinished(ctx); err != nil {
-		return err
-	}
-
-	if hasSource {
-		if err := errors.Join(s.releaseFormerSlots(ctx, term), s.Source.Release(ctx, term.state.Slot)); err != nil {
-			return err
-		}
-	}
-
-	for _, table := range term.state.sorted(func(*tableState) bool { return true }) {
-		if table.copy != nil || table.HasLeftover {
-			if err := term.session.Drop(ctx, table.stagingName()); err != nil {
-				return err
-			}
-		}
-
-		term.state.removeCopy(table)
-		term.state.removeTable(table)
-		if err := term.commit(ctx, 0); err != nil {
-			return err
-		}
-	}
-
-	if isFinished {
-		return s.fences().removeTargetFence(ctx, term)
-	}
-
-	s.fences().warnOfFences(ctx, term.state, hasSource)
-	return term.commitIn(ctx, term.session, term.state.term, map[string][]byte{
-		headItem: nil, scopeItem: nil, choicesItem: nil, refusedItem: nil, requestItem: nil, witnessItem: nil, switchItem: nil, fenceItem: nil,
-	})
+	return s.sides().ProveRelated(ctx, found)
 }

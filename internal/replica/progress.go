@@ -12,6 +12,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/replica/cascade"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // findings is what a round leaves for the plan of the next one. Unlike the state, it outlasts a rollback.
@@ -21,7 +23,7 @@ type findings struct {
 	// staleTables has what the last round found out, by the ID of the table.
 	staleTables map[string]string
 	// doubts has the tables among them that a cascade has outdated.
-	doubts cascadeDoubts
+	doubts cascade.Doubts
 	// interruptions has an error for each table that the last copier has given up, by its name.
 	interruptions sync.Map
 	// lastRefusal is the text of the last error for which a round was repeated.
@@ -36,7 +38,7 @@ type findings struct {
 func newFindings() *findings {
 	return &findings{
 		staleTables: map[string]string{}, repeats: map[uint64]int{}, setbacks: map[db.Name]setback{},
-		doubts: cascadeDoubts{IsDoubted: map[db.Name]bool{}, NeedsOneSnapshot: map[db.Name]bool{}},
+		doubts: cascade.Doubts{IsDoubted: map[db.Name]bool{}, NeedsOneSnapshot: map[db.Name]bool{}},
 	}
 }
 
@@ -49,12 +51,12 @@ func (f *findings) noteProgress() { clear(f.repeats) }
 // checkProgress returns an error if rounds keep beginning with the same tables in the same phases.
 func (r *run) checkProgress(placements []db.Placement) error {
 	var waiting []string
-	for _, table := range r.state.sorted(func(table *tableState) bool { return table.NeedsCopy || hasCopy(table) }) {
+	for _, table := range r.state.Sorted(func(table *state.Table) bool { return table.NeedsCopy || state.HasCopy(table) }) {
 		status := statusOf(table)
 		waiting = append(waiting, strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", table.Name, status.Phase, status.Reason), ": "))
 	}
 
-	round := xxh3.Hash(encode([]any{placements, waiting, r.state.Request}))
+	round := xxh3.Hash(state.Encode([]any{placements, waiting, r.state.Request}))
 	if r.findings.repeats[round]++; r.findings.repeats[round] <= maxRepeats {
 		return nil
 	}
@@ -73,7 +75,7 @@ type setback struct {
 }
 
 // noteSetback returns an error if the source keeps rewriting a table faster than it can be copied.
-func (f *findings) noteSetback(table *tableState, reason string) error {
+func (f *findings) noteSetback(table *state.Table, reason string) error {
 	known := f.setbacks[table.Name]
 	if known.count++; known.count == 1 {
 		known.since = time.Now()
@@ -88,7 +90,7 @@ func (f *findings) noteSetback(table *tableState, reason string) error {
 }
 
 // takeInterruption begins a copy again if the source couldn't finish it. Such rounds count as setbacks, not as repeats.
-func (r *run) takeInterruption(table *tableState) error {
+func (r *run) takeInterruption(table *state.Table) error {
 	reason, isInterrupted := r.findings.interruptions.LoadAndDelete(table.Name)
 	if !isInterrupted {
 		return nil
@@ -96,7 +98,7 @@ func (r *run) takeInterruption(table *tableState) error {
 
 	r.sync.Log.Warn("the copy of a table starts again", "table", table.Name.String(), "reason", reason)
 	table.NeedsCopy = true
-	r.state.saveTable(table)
+	r.state.SaveTable(table)
 	r.findings.noteProgress()
 	return r.findings.noteSetback(table, fmt.Sprint(reason))
 }

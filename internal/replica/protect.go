@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/check"
 )
 
 // findUnprotected returns the tables and staging tables of a move that show rows which the source hides. names has them by
@@ -16,7 +17,7 @@ func (r *run) findUnprotected(ctx context.Context, versions []*db.Table, names m
 		}
 	}
 
-	protector, ok := r.term.session.(db.Protector)
+	protector, ok := r.term.Session.(db.Protector)
 	if !ok || !r.sync.Choices.IsFull() || len(protected) == 0 {
 		return nil, nil
 	}
@@ -27,23 +28,23 @@ func (r *run) findUnprotected(ctx context.Context, versions []*db.Table, names m
 // protectTables commits each table by itself, so that it holds no lock while it waits for another.
 func (r *run) protectTables(ctx context.Context, versions []*db.Table) error {
 	names := map[string][]db.Name{}
-	for _, table := range r.state.tables {
+	for _, table := range r.state.Tables {
 		if table.Live != nil {
 			names[table.Live.ID] = append(names[table.Live.ID], table.Name)
 		}
 
-		if table.copy != nil {
-			names[table.copy.Table.ID] = append(names[table.copy.Table.ID], table.Name, table.stagingName())
+		if table.Copy != nil {
+			names[table.Copy.Table.ID] = append(names[table.Copy.Table.ID], table.Name, table.StagingName())
 		}
 	}
 
 	unprotected, err := r.findUnprotected(ctx, versions, names)
 	for _, name := range unprotected {
-		if err := r.term.session.(db.Protector).Protect(ctx, name); err != nil {
+		if err := r.term.Session.(db.Protector).Protect(ctx, name); err != nil {
 			return err
 		}
 
-		if err := r.term.commit(ctx, 0); err != nil {
+		if err := r.term.Commit(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -62,13 +63,13 @@ func (f *follower) checkSurvey(ctx context.Context, survey func(context.Context)
 	names := map[string][]db.Name{}
 	for _, to := range f.destinations {
 		if names[to.From.ID] = append(names[to.From.ID], to.table.Name); to.isStaging {
-			names[to.From.ID] = append(names[to.From.ID], to.table.stagingName())
+			names[to.From.ID] = append(names[to.From.ID], to.table.StagingName())
 		}
 	}
 
 	var written []*db.Table
 	for _, version := range f.survey.tables {
-		if names[version.ID] != nil && !f.state.isRefused(f.run.place(version)) {
+		if names[version.ID] != nil && !f.state.IsRefused(f.run.place(version)) {
 			written = append(written, version)
 		}
 	}
@@ -94,5 +95,5 @@ func RequireAllRows(versions ...*db.Table) error {
 		}
 	}
 
-	return stopFor(problems)
+	return check.StopFor(problems)
 }

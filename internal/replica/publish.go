@@ -8,15 +8,17 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/hook"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // publication sorts the staging tables by the way in which their rows become visible.
-type publication struct{ replaced, rebuilt, revealed []*tableState }
+type publication struct{ replaced, rebuilt, revealed []*state.Table }
 
 // publish makes the staging tables visible. They have reached the position of all others.
 func (f *follower) publish(ctx context.Context) error {
 	f.isPublishing = true
-	f.audit.interrupt()
+	f.audit.Interrupt()
 	if !f.waits {
 		if err := f.commitReached(ctx); err != nil {
 			return err
@@ -24,7 +26,7 @@ func (f *follower) publish(ctx context.Context) error {
 	}
 
 	var p publication
-	tables := f.state.sorted(hasCopy)
+	tables := f.state.Sorted(state.HasCopy)
 	for _, table := range tables {
 		if err := f.prepareToPublish(ctx, table, &p); err != nil {
 			return err
@@ -47,7 +49,7 @@ func (f *follower) publish(ctx context.Context) error {
 		}
 
 		f.markPublished(table)
-		if err := f.term.commit(ctx, 0); err != nil {
+		if err := f.term.Commit(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -57,7 +59,7 @@ func (f *follower) publish(ctx context.Context) error {
 }
 
 // prepareToPublish gives an existing table the columns of its staging table.
-func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *publication) error {
+func (f *follower) prepareToPublish(ctx context.Context, table *state.Table, p *publication) error {
 	existing, err := f.session.Describe(ctx, table.Name)
 	if err != nil || existing == nil {
 		table.Live, table.IsCreated, p.revealed = nil, true, append(p.revealed, table)
@@ -65,9 +67,9 @@ func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *p
 	}
 
 	table.IsCreated = table.IsCreated && table.Live != nil
-	changes := db.Diff(cmp.Or(table.Live, table.copy.Table), table.copy.Table)
-	if _, err := f.alterer.alterTable(ctx, table, table.Name, changes); errors.Is(err, db.ErrTouched) {
-		return f.copyAgain(f.byID[table.copy.Table.ID], alteredWithLinkedRows)
+	changes := db.Diff(cmp.Or(table.Live, table.Copy.Table), table.Copy.Table)
+	if _, err := f.alterer.AlterTable(ctx, table, table.Name, changes); errors.Is(err, db.ErrTouched) {
+		return f.copyAgain(f.byID[table.Copy.Table.ID], alteredWithLinkedRows)
 	} else if err != nil {
 		return err
 	}
@@ -80,12 +82,12 @@ func (f *follower) prepareToPublish(ctx context.Context, table *tableState, p *p
 	}
 
 	table.IsUnsure, p.rebuilt = true, append(p.rebuilt, table) // Live is ahead of it until the rebuild
-	f.state.saveTable(table)
+	f.state.SaveTable(table)
 	return nil
 }
 
 // needsRebuild reports whether a table may and must take the types or the key of its staging table.
-func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, error) {
+func (f *follower) needsRebuild(ctx context.Context, table *state.Table) (bool, error) {
 	if _, ok := f.session.(db.Rebuilder); !ok || !table.IsCreated {
 		return false, nil
 	}
@@ -95,18 +97,18 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 		return false, err
 	}
 
-	staging, err := f.session.Describe(ctx, table.stagingName())
+	staging, err := f.session.Describe(ctx, table.StagingName())
 	if err != nil || staging == nil {
 		return false, err
 	}
 
 	isRetyped := func(name string) bool {
 		has, wanted := existing.Find(name), staging.Find(name)
-		return isStale(table) && has >= 0 && wanted >= 0 && !db.HasSameType(existing.System, &existing.Columns[has], &staging.Columns[wanted])
+		return state.IsStale(table) && has >= 0 && wanted >= 0 && !db.HasSameType(existing.System, &existing.Columns[has], &staging.Columns[wanted])
 	}
 
-	hasNewKey := checkKey(db.Placement{From: table.Live}, existing) != nil || slices.ContainsFunc(keyNames(table.Live), isRetyped) ||
-		(table.IsRekeyed || table.IsUnsure) && !slices.Equal(keyNames(existing), keyNames(staging))
+	hasNewKey := check.Key(db.Placement{From: table.Live}, existing) != nil || slices.ContainsFunc(check.KeyNames(table.Live), isRetyped) ||
+		(table.IsRekeyed || table.IsUnsure) && !slices.Equal(check.KeyNames(existing), check.KeyNames(staging))
 	if hasNewKey && len(existing.Columns) > len(table.Live.Columns) {
 		f.sync.Log.Warn("a table gets another key; rows whose key changes lose the values of columns that only the target has", "table", table.Name.String())
 	}
@@ -118,7 +120,7 @@ func (f *follower) needsRebuild(ctx context.Context, table *tableState) (bool, e
 func (f *follower) publishTogether(ctx context.Context, p *publication) error {
 	var replaced []db.Staged
 	for _, table := range p.replaced {
-		replaced = append(replaced, table.staged(table.Live))
+		replaced = append(replaced, table.Staged(table.Live))
 	}
 
 	if len(replaced) > 0 {
@@ -164,17 +166,17 @@ func (f *follower) revealTogether(ctx context.Context, p *publication) error {
 		}
 	}
 
-	p.revealed = slices.DeleteFunc(p.revealed, func(table *tableState) bool { return table.copy == nil })
+	p.revealed = slices.DeleteFunc(p.revealed, func(table *state.Table) bool { return table.Copy == nil })
 	return nil
 }
 
 // takeNewName renames a table for which placeTables has kept its former name.
-func (f *follower) takeNewName(ctx context.Context, table *tableState) error {
+func (f *follower) takeNewName(ctx context.Context, table *state.Table) error {
 	if f.run.place(table.Live) == table.Name {
 		return nil
 	}
 
-	if err := f.session.Drop(ctx, table.stagingName()); err != nil {
+	if err := f.session.Drop(ctx, table.StagingName()); err != nil {
 		return err
 	}
 
@@ -182,23 +184,23 @@ func (f *follower) takeNewName(ctx context.Context, table *tableState) error {
 	return f.rename(ctx, f.byID[table.Live.ID], table.Live)
 }
 
-func (f *follower) rebuild(ctx context.Context, table *tableState) error {
-	if err := f.alterer.dropObsolete(ctx, table, table.Live); err != nil {
+func (f *follower) rebuild(ctx context.Context, table *state.Table) error {
+	if err := f.alterer.DropObsolete(ctx, table, table.Live); err != nil {
 		return err
 	}
 
-	if err := f.term.checkGate(); err != nil {
+	if err := f.term.CheckGate(); err != nil {
 		return err
 	}
 
 	f.sync.Log.Info("a table is rebuilt with new types or a new key", "table", table.Name.String())
 	table.HasLeftover = true
-	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, table.staged(f.alterer.withNullDates(table.Live))), nil), table.Name)
+	return nameTable(explainOrder(f.session.(db.Rebuilder).Rebuild(ctx, table.Staged(f.alterer.WithNullDates(table.Live))), nil), table.Name)
 }
 
-func (f *follower) reveal(ctx context.Context, table *tableState) error {
+func (f *follower) reveal(ctx context.Context, table *state.Table) error {
 	// Unique indexes get their present names, since only Reveal creates them.
-	table.Live = new(*table.copy.Table)
+	table.Live = new(*table.Copy.Table)
 	table.Live.Indexes = slices.Clone(table.Live.Indexes)
 	for i, index := range table.Live.Indexes {
 		if index.IsUnique {
@@ -206,7 +208,7 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 		}
 	}
 
-	if err := f.session.Reveal(ctx, table.staged(table.Live)); err != nil {
+	if err := f.session.Reveal(ctx, table.Staged(table.Live)); err != nil {
 		return err
 	}
 
@@ -214,26 +216,26 @@ func (f *follower) reveal(ctx context.Context, table *tableState) error {
 	return nil
 }
 
-func (f *follower) markPublished(table *tableState) {
+func (f *follower) markPublished(table *state.Table) {
 	delete(f.findings.setbacks, table.Name)
 	table.Base, table.Stale = nil, ""
 	table.IsRekeyed, table.IsUnsure, table.IsSuccessor = false, false, false
-	table.Cascades, table.HoldsOthers, table.IsReadWhole = table.copy.Cascades, false, false
-	f.state.unsaved[table.auditItem()] = nil
-	f.state.removeCopy(table)
-	f.state.saveTable(table)
+	table.Cascades, table.HoldsOthers, table.IsReadWhole = table.Copy.Cascades, false, false
+	f.state.Unsaved[table.AuditItem()] = nil
+	f.state.RemoveCopy(table)
+	f.state.SaveTable(table)
 }
 
-// dropLeftovers drops the staging tables whose rows have replaced those of a published table.
+// dropLeftovers drops the staging tables whose rows have replaced a published table's rows.
 func (r *run) dropLeftovers(ctx context.Context) error {
-	for _, table := range r.state.sorted(func(table *tableState) bool { return table.HasLeftover }) {
-		if err := r.term.session.Drop(ctx, table.stagingName()); err != nil {
+	for _, table := range r.state.Sorted(func(table *state.Table) bool { return table.HasLeftover }) {
+		if err := r.term.Session.Drop(ctx, table.StagingName()); err != nil {
 			return err
 		}
 
 		table.HasLeftover = false
-		r.state.saveTable(table)
-		if err := r.term.commit(ctx, 0); err != nil {
+		r.state.SaveTable(table)
+		if err := r.term.Commit(ctx, 0); err != nil {
 			return err
 		}
 	}

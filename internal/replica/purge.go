@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
 )
 
 const removedPartition = "a partition was removed, and the target can't tell its rows"
@@ -43,9 +44,9 @@ func (r *removal) extend(next []db.Condition) bool {
 }
 
 // applyPurge follows a db.EventPurged.
-func (f *follower) applyPurge(ctx context.Context, to *destination, c *change) error {
+func (f *follower) applyPurge(ctx context.Context, to *destination, c *inbox.Change) error {
 	stored, _ := to.versions()
-	at := slices.IndexFunc((*stored).Partitions, func(partition db.Partition) bool { return partition.ID == c.detail })
+	at := slices.IndexFunc((*stored).Partitions, func(partition db.Partition) bool { return partition.ID == c.Detail })
 	if at < 0 {
 		return f.copyAgain(to.table, removedPartition)
 	}
@@ -99,7 +100,7 @@ func (f *follower) purgeOne(ctx context.Context, to *destination, partition remo
 	conditions, origins := slices.Clone(partition.Conditions), db.Diff(partition.version, table.From).Origins
 	for i := range conditions {
 		column := slices.Index(origins, conditions[i].Column)
-		if column < 0 || f.state.rules.Bind(table.From).Masks(column) {
+		if column < 0 || f.state.Rules.Bind(table.From).Masks(column) {
 			return 0, errors.ErrUnsupported
 		}
 

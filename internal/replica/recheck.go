@@ -8,6 +8,8 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -25,18 +27,18 @@ func (r *run) recheckTarget(ctx context.Context) error {
 	}
 
 	var owned []db.Placement
-	followed := r.state.followedByID()
+	followed := r.state.FollowedByID()
 	for _, placement := range placements {
 		if table := followed[placement.From.ID]; table != nil {
 			placement.Name = table.Name // the log has yet to tell of a rename
 		}
 
-		if r.state.tables[placement.Name] != nil {
+		if r.state.Tables[placement.Name] != nil {
 			owned = append(owned, placement)
 		}
 	}
 
-	problems, err := r.sync.checkTarget(ctx, r.term.session, r.state, owned)
+	problems, err := r.sync.checkTarget(ctx, r.term.Session, r.state, owned)
 	var spoiling []db.Problem
 	for _, problem := range problems {
 		if problem.SpoilsRows {
@@ -46,12 +48,12 @@ func (r *run) recheckTarget(ctx context.Context) error {
 		}
 	}
 
-	return cmp.Or(stopFor(spoiling), err)
+	return cmp.Or(check.StopFor(spoiling), err)
 }
 
 // checkTarget adds to the target's own problems the tables that have lost their key, where updates would add rows.
 // PostgreSQL refuses such writes itself, and a collection can't lose its _id.
-func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state, placements []db.Placement) (problems db.Problems, err error) {
+func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state.State, placements []db.Placement) (problems db.Problems, err error) {
 	if problems, err = s.Target.Check(ctx, placements); err != nil {
 		return problems, err
 	}
@@ -63,8 +65,8 @@ func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state
 	}
 
 	for _, placement := range placements {
-		table := known.tables[placement.Name]
-		if table == nil || !known.keepsKey(table) {
+		table := known.Tables[placement.Name]
+		if table == nil || !known.KeepsKey(table) {
 			continue
 		}
 
@@ -78,18 +80,9 @@ func (s *Sync) checkTarget(ctx context.Context, session db.Session, known *state
 			fix += "; or, " + remedy.SyncTableDamaged(s.Advice, remedy.Tables{Names: []string{table.Live.Name.String()}, Rows: placement.From.Rows})
 		}
 
-		problems.AddSpoiling(existing != nil && checkKey(placement, existing) != nil && checkKey(db.Placement{From: table.Live}, existing) != nil,
-			fmt.Sprintf("%s of the target no longer has the key of the source (%s)", table.Name, strings.Join(keyNames(table.Live), ", ")), fix+".")
+		problems.AddSpoiling(existing != nil && check.Key(placement, existing) != nil && check.Key(db.Placement{From: table.Live}, existing) != nil,
+			fmt.Sprintf("%s of the target no longer has the key of the source (%s)", table.Name, strings.Join(check.KeyNames(table.Live), ", ")), fix+".")
 	}
 
 	return problems, nil
-}
-
-// keepsKey reports whether a table follows the log, and no new copy is going to look at its key.
-func (s *state) keepsKey(table *tableState) bool {
-	if !table.isFollowed() || table.NeedsCopy || table.copy != nil || table.IsRekeyed || table.IsUnsure {
-		return false
-	}
-
-	return s.request.ID == s.Request || !s.request.StartsOver && !matchesAny(s.request.Patterns, table.Live.Name)
 }

@@ -4,16 +4,17 @@ import (
 	"context"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // isFreeName reports whether a table could take a name, as far as the state knows.
-func (r *run) isFreeName(table *tableState, name db.Name) bool {
-	return r.state.tables[name] == nil && name.Schema == table.Name.Schema
+func (r *run) isFreeName(table *state.Table, name db.Name) bool {
+	return r.state.Tables[name] == nil && name.Schema == table.Name.Schema
 }
 
 // canRename reports whether a table that follows the log can take the name of a version.
-func (r *run) canRename(table *tableState, version *db.Table) bool {
-	return table.copy == nil && !table.NeedsCopy && r.isFreeName(table, r.place(version))
+func (r *run) canRename(table *state.Table, version *db.Table) bool {
+	return table.Copy == nil && !table.NeedsCopy && r.isFreeName(table, r.place(version))
 }
 
 // rename follows the new name of a table if that is free. Otherwise the table is copied under its new name.
@@ -30,29 +31,29 @@ func (f *follower) rename(ctx context.Context, table *followed, version *db.Tabl
 		return err
 	}
 
-	if existing != nil || len(rivals) > 0 || !f.run.canRename(table.tableState, version) {
+	if existing != nil || len(rivals) > 0 || !f.run.canRename(table.Table, version) {
 		return f.copyAgain(table, "it was renamed to "+version.Name.String())
 	}
 
 	// After a crash, the table is the sync's own under either name.
-	renamed := *table.tableState
+	renamed := *table.Table
 	renamed.Name = name
-	if err := f.alterer.markUnsure(ctx, *table.tableState, renamed); err != nil {
+	if err := f.alterer.MarkUnsure(ctx, *table.Table, renamed); err != nil {
 		return err
 	}
 
-	f.audit.interrupt()
+	f.audit.Interrupt()
 	if err := f.session.Alter(ctx, db.Placement{From: version, Name: name}, db.Alteration{Kind: db.RenameTable, Name: table.Name.Table}); err != nil {
 		return err
 	}
 
 	f.sync.Log.Info("a table was renamed", "table", table.Name.String(), "to", name.String())
-	f.state.removeTable(table.tableState)
+	f.state.RemoveTable(table.Table)
 	if table.Name = name; table.live != nil {
 		table.live.Name = name
 	}
 
-	f.state.saveTable(table.tableState)
+	f.state.SaveTable(table.Table)
 	return nil
 }
 
@@ -69,8 +70,8 @@ func (r *run) placeTables(ctx context.Context) ([]db.Placement, error) {
 		isPlaced[placement.Name] = true
 	}
 
-	unplaced := map[string]*tableState{}
-	for _, table := range r.state.sorted(func(table *tableState) bool { return isStale(table) && !isPlaced[table.Name] }) {
+	unplaced := map[string]*state.Table{}
+	for _, table := range r.state.Sorted(func(table *state.Table) bool { return state.IsStale(table) && !isPlaced[table.Name] }) {
 		unplaced[table.Live.ID] = table
 	}
 
@@ -80,7 +81,7 @@ func (r *run) placeTables(ctx context.Context) ([]db.Placement, error) {
 			continue
 		}
 
-		if existing, err := r.term.session.Describe(ctx, placement.Name); err != nil {
+		if existing, err := r.term.Session.Describe(ctx, placement.Name); err != nil {
 			return nil, err
 		} else if existing == nil {
 			placements[i].Name = table.Name
@@ -93,16 +94,16 @@ func (r *run) placeTables(ctx context.Context) ([]db.Placement, error) {
 // markSuccessors finds the published tables that are copied under a new name.
 func (r *run) markSuccessors(placements []db.Placement) {
 	isPublished := map[string]bool{}
-	for _, table := range r.state.tables {
+	for _, table := range r.state.Tables {
 		if table.Live != nil {
 			isPublished[table.Live.ID] = true
 		}
 	}
 
 	for _, placement := range placements {
-		if table := r.state.tables[placement.Name]; table != nil && table.Live == nil && isPublished[placement.From.ID] {
+		if table := r.state.Tables[placement.Name]; table != nil && table.Live == nil && isPublished[placement.From.ID] {
 			table.IsSuccessor = true
-			r.state.saveTable(table)
+			r.state.SaveTable(table)
 		}
 	}
 }

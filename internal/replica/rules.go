@@ -10,7 +10,9 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/lib/wait"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 const changedRules = "its filters, its masks or the key of their hash have changed"
@@ -21,11 +23,11 @@ func versionsOf(placements []db.Placement) []*db.Table {
 
 // beginRules adds the given rules to the stored ones. It stores none that has a problem, since it would stay.
 func (r *run) beginRules(ctx context.Context) error {
-	if r.sync.Rules.IsEmpty() && len(r.sync.Selection.ExcludedColumns) == 0 && !r.state.rules.IsActive() {
+	if r.sync.Rules.IsEmpty() && len(r.sync.Selection.ExcludedColumns) == 0 && !r.state.Rules.IsActive() {
 		return nil
 	}
 
-	next, err := r.sync.withExclusions(r.state.rules).With(r.sync.Rules)
+	next, err := r.sync.withExclusions(r.state.Rules).With(r.sync.Rules)
 	if err != nil {
 		return err
 	}
@@ -41,14 +43,14 @@ func (r *run) beginRules(ctx context.Context) error {
 	}
 
 	problems, err := r.sync.checkRules(ctx, r.state, placements)
-	if err := cmp.Or(err, stopFor(r.logWarnings(problems))); err != nil {
+	if err := cmp.Or(err, check.StopFor(r.logWarnings(problems))); err != nil {
 		return err
 	}
 
 	// A new mask may name a column that has another name in the changes that are still to be applied.
-	unchanged := next.Without(next.Without(r.state.rules))
+	unchanged := next.Without(next.Without(r.state.Rules))
 	for _, placement := range placements {
-		if table := r.state.tables[placement.Name]; table != nil && table.isFollowed() && !next.Bind(placement.From).Continues(unchanged.Bind(placement.From)) {
+		if table := r.state.Tables[placement.Name]; table != nil && table.IsFollowed() && !next.Bind(placement.From).Continues(unchanged.Bind(placement.From)) {
 			r.markStale(table, changedRules)
 		}
 	}
@@ -88,11 +90,11 @@ const maxUnmatchedRounds, unmatchedPause = 3, 200 * time.Millisecond
 
 // planRules lets the rules reach the tables that were just listed.
 func (r *run) planRules(ctx context.Context, placements []db.Placement) error {
-	if !r.state.rules.IsActive() {
+	if !r.state.Rules.IsActive() {
 		return nil
 	}
 
-	next, err := r.followRenames(ctx, r.state.rules, "")
+	next, err := r.followRenames(ctx, r.state.Rules, "")
 	if err != nil {
 		return err
 	}
@@ -114,7 +116,7 @@ func (r *run) planRules(ctx context.Context, placements []db.Placement) error {
 func (r *run) requireMatches(ctx context.Context, next rules.Set) (rules.Set, error) {
 	for problems, round := next.CheckMatches(r.listed), 1; len(problems) > 0; round++ {
 		if round > maxUnmatchedRounds {
-			return next, stopFor(problems)
+			return next, check.StopFor(problems)
 		}
 
 		if err := wait.Sleep(ctx, unmatchedPause); err != nil {
@@ -138,7 +140,7 @@ func (r *run) requireMatches(ctx context.Context, next rules.Set) (rules.Set, er
 
 // adoptRules stores rules in the same commit as the need to copy the tables for which they mean something else.
 func (r *run) adoptRules(next rules.Set) {
-	for _, table := range r.state.findOutdated(next) {
+	for _, table := range r.state.FindOutdated(next) {
 		r.markStale(table, changedRules)
 	}
 
@@ -146,28 +148,21 @@ func (r *run) adoptRules(next rules.Set) {
 }
 
 func (r *run) saveRules(next rules.Set) {
-	r.state.rules, r.state.unsaved[rulesItem] = next, encode(next)
+	r.state.Rules, r.state.Unsaved[state.RulesItem] = next, state.Encode(next)
 	r.sync.Excluder.Store(next)
 }
 
 // extendRules is adoptRules inside a round. It leaves new copies to the next plan, which finds the same renames.
 func (r *run) extendRules(next rules.Set) error {
 	switch {
-	case bytes.Equal(encode(next), encode(r.state.rules)):
-	case len(r.state.findOutdated(next)) > 0:
+	case bytes.Equal(state.Encode(next), state.Encode(r.state.Rules)):
+	case len(r.state.FindOutdated(next)) > 0:
 		return errReplan
 	default:
 		r.saveRules(next)
 	}
 
 	return nil
-}
-
-func (s *state) findOutdated(next rules.Set) []*tableState {
-	differs := func(version *db.Table) bool { return !next.Bind(version).Continues(s.rules.Bind(version)) }
-	return s.sorted(func(table *tableState) bool {
-		return table.isFollowed() && differs(table.Live) || table.copy != nil && !table.NeedsCopy && differs(table.copy.Table)
-	})
 }
 
 // bindRules returns the binding for a version whose rows are about to be read. earlier may be nil.
@@ -193,16 +188,4 @@ func (s *Sync) checkDerived(ctx context.Context, set rules.Set, earlier, version
 
 	derived, err := deriver.FindDerived(ctx, earlier, &whole)
 	return set.CheckDerived(earlier, version, derived), err
-}
-
-// knownVersions returns the oldest version of each table, by its ID.
-func (s *state) knownVersions() map[string]*db.Table {
-	versions := map[string]*db.Table{}
-	for _, table := range s.tables {
-		if version := cmp.Or(table.Live, table.newest()); version != nil {
-			versions[version.ID] = version
-		}
-	}
-
-	return versions
 }

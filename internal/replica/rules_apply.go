@@ -34,7 +34,7 @@ func (f *follower) bind(to *destination) error {
 		return nil
 	}
 
-	binding := f.state.rules.Bind(to.version())
+	binding := f.state.Rules.Bind(to.version())
 	if len(binding.Problems) > 0 {
 		return f.copyAgain(to.table, binding.Problems[0].What)
 	}
@@ -45,14 +45,14 @@ func (f *follower) bind(to *destination) error {
 
 // checkRuledChanges ends the round if a migration changes what the rules make of the existing rows.
 func (f *follower) checkRuledChanges(to *destination, changes *db.Difference) error {
-	if !f.state.rules.IsActive() {
+	if !f.state.Rules.IsActive() {
 		return nil
 	}
 
-	switch binding := f.state.rules.Bind(changes.After); {
+	switch binding := f.state.Rules.Bind(changes.After); {
 	case len(binding.Problems) > 0:
 		return f.copyAgain(to.table, binding.Problems[0].What)
-	case !binding.Continues(f.state.rules.Bind(changes.Before)):
+	case !binding.Continues(f.state.Rules.Bind(changes.Before)):
 		return f.copyAgain(to.table, "a column that it filters or masks was altered")
 	}
 
@@ -125,7 +125,7 @@ func (f *follower) maskChange(c write) (write, error) {
 			return c, err
 		}
 
-		*row = f.masked.keep(masked)
+		*row = f.masked.Keep(masked)
 	}
 
 	// The row may have to be fetched, and the source doesn't know its hashed key.

@@ -8,28 +8,30 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/cascade"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // checkRules returns the problems of the given and the stored rules.
-func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Placement) (problems db.Problems, err error) {
-	problems = known.rules.CheckCopied(s.CopyExcluded, versionsOf(placements))
-	all, err := s.withExclusions(known.rules).With(s.Rules)
+func (s *Sync) checkRules(ctx context.Context, known *state.State, placements []db.Placement) (problems db.Problems, err error) {
+	problems = known.Rules.CheckCopied(s.CopyExcluded, versionsOf(placements))
+	all, err := s.withExclusions(known.Rules).With(s.Rules)
 	if err != nil || !all.IsActive() {
 		return problems, err
 	}
 
 	if s.Choices.IsFull() && all.HasFilters() {
-		return nil, s.Schema().errHasFilters()
+		return nil, s.Schema().FiltersError()
 	}
 
-	tables, earlier := versionsOf(placements), known.knownVersions()
+	tables, earlier := versionsOf(placements), known.KnownVersions()
 	if all, err = s.see(ctx, all, tables); err != nil {
 		return nil, err
 	}
 
 	// Only a run reads the renames that stored rules have yet to follow, so it checks these rules itself.
-	added, checked := all.Without(known.rules), all
+	added, checked := all.Without(known.Rules), all
 	if _, ok := s.Source.(db.Renamer); ok {
 		checked = added
 	}
@@ -65,13 +67,13 @@ func (s *Sync) checkRules(ctx context.Context, known *state, placements []db.Pla
 		problems.Warn(true, problem.What, problem.Fix)
 	}
 
-	ofCascades, err := s.warnOfRuledCascades(ctx, all, tables)
+	ofCascades, err := cascade.CheckRules(ctx, s.Source, all, tables)
 	return slices.Concat(problems, ofCascades, added.CheckHashedKeys(tables), warnOfKeptTables(added, known, placements)), err
 }
 
 // warnOfKeptTables names the tables that new rules match, but that no copy will replace.
-func warnOfKeptTables(added rules.Set, known *state, placements []db.Placement) (problems db.Problems) {
-	kept := known.knownVersions()
+func warnOfKeptTables(added rules.Set, known *state.State, placements []db.Placement) (problems db.Problems) {
+	kept := known.KnownVersions()
 	for _, placement := range placements {
 		delete(kept, placement.From.ID)
 	}
@@ -103,9 +105,9 @@ func (s *Sync) warnOfRules(all rules.Set, tables []*db.Table) (problems db.Probl
 }
 
 // checkComputed names the hidden columns that the target would fill by itself.
-func (s *Sync) checkComputed(ctx context.Context, session db.Session, known *state, placements []db.Placement) (problems db.Problems, err error) {
+func (s *Sync) checkComputed(ctx context.Context, session db.Session, known *state.State, placements []db.Placement) (problems db.Problems, err error) {
 	lister, ok := session.(db.ComputedLister)
-	all, _ := s.withExclusions(known.rules).With(s.Rules) // checkRules reports the error
+	all, _ := s.withExclusions(known.Rules).With(s.Rules) // checkRules reports the error
 
 	for _, placement := range placements {
 		if !ok || !all.MayHide(placement.From) {
@@ -126,13 +128,13 @@ func (s *Sync) checkComputed(ctx context.Context, session db.Session, known *sta
 
 // checkNewTables returns the problems that the rules have with tables that the sync doesn't know yet.
 func (r *run) checkNewTables(ctx context.Context, placements []db.Placement) (problems []db.Problem, err error) {
-	if !r.state.rules.IsActive() || len(placements) == 0 {
+	if !r.state.Rules.IsActive() || len(placements) == 0 {
 		return nil, nil
 	}
 
-	earlier, tables := r.state.knownVersions(), versionsOf(placements)
+	earlier, tables := r.state.KnownVersions(), versionsOf(placements)
 	for _, table := range tables {
-		_, found, err := r.sync.bindRules(ctx, r.state.rules, earlier[table.ID], table)
+		_, found, err := r.sync.bindRules(ctx, r.state.Rules, earlier[table.ID], table)
 		if err != nil {
 			return nil, err
 		}
@@ -142,5 +144,5 @@ func (r *run) checkNewTables(ctx context.Context, placements []db.Placement) (pr
 
 	// The user has chosen the rules for the tables of the first start, and got a warning.
 	tables = slices.DeleteFunc(tables, func(table *db.Table) bool { return len(earlier) == 0 || earlier[table.ID] != nil })
-	return append(problems, r.state.rules.CheckCopies(tables, append(slices.Collect(maps.Values(earlier)), r.listed...))...), nil
+	return append(problems, r.state.Rules.CheckCopies(tables, append(slices.Collect(maps.Values(earlier)), r.listed...))...), nil
 }

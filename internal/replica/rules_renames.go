@@ -3,17 +3,21 @@ package replica
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // renameReader reads the renames that some rules have yet to follow. It finds none unless the source is a db.Renamer.
 type renameReader struct {
 	sync *Sync
-	// position is that of the sync. The stored rules have followed all renames before it.
+	// position is the sync's. The stored rules have followed all renames before it.
 	position db.Position
 	log      db.RenameLog
 }
@@ -78,28 +82,28 @@ func (r *run) followRenames(ctx context.Context, set rules.Set, goal db.Position
 }
 
 // keepRenamePosition comes before the sync gives up its position.
-func (s *Sync) keepRenamePosition(known *state) {
-	if known.rules.Renamed != "" {
-		known.rules.Renamed = s.renamedUntil(known.rules, known.Position)
-		known.unsaved[rulesItem] = encode(known.rules)
+func (s *Sync) keepRenamePosition(known *state.State) {
+	if known.Rules.Renamed != "" {
+		known.Rules.Renamed = s.renamedUntil(known.Rules, known.Position)
+		known.Unsaved[state.RulesItem] = state.Encode(known.Rules)
 	}
 }
 
 // followStreamedRenames keeps the rules ahead of all changes that have arrived.
 func (f *follower) followStreamedRenames(ctx context.Context) error {
-	stream, ok := f.inbox.stream.(db.RenameStream)
-	if !ok || !f.state.rules.IsActive() || stream.LastRename() == f.lastRename {
+	stream, ok := f.inbox.Stream.(db.RenameStream)
+	if !ok || !f.state.Rules.IsActive() || stream.LastRename() == f.lastRename {
 		return nil
 	}
 
 	f.lastRename = stream.LastRename()
-	next, err := f.run.followRenames(ctx, f.state.rules, f.lastRename)
+	next, err := f.run.followRenames(ctx, f.state.Rules, f.lastRename)
 	if err != nil {
 		return err
 	}
 
 	// The stream has described these changes without the new names of the excluded columns.
-	if !next.ExcludesAs(f.state.rules) {
+	if !next.ExcludesAs(f.state.Rules) {
 		return errReplan
 	}
 
@@ -109,7 +113,7 @@ func (f *follower) followStreamedRenames(ctx context.Context) error {
 // followLoggedNames ends the round if a column was added under a hidden name, and renamed before the catalog was
 // read. The next plan lets the rules reach it. numbers is the result of db.Trace.Match.
 func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers []int) error {
-	if !f.state.rules.MayHide(to.latest) {
+	if !f.state.Rules.MayHide(to.latest) {
 		return nil
 	}
 
@@ -119,12 +123,12 @@ func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers 
 
 	for _, column := range to.latest.Columns {
 		at := slices.Index(numbers, column.Number)
-		if at < 0 || names[at] == column.Name || f.state.rules.Decides(to.latest, &column) ||
+		if at < 0 || names[at] == column.Name || f.state.Rules.Decides(to.latest, &column) ||
 			slices.ContainsFunc(known, func(other db.Column) bool { return other.Number == column.Number }) {
 			continue
 		}
 
-		if column.Name = names[at]; f.state.rules.Hides(former, &column) {
+		if column.Name = names[at]; f.state.Rules.Hides(former, &column) {
 			former.Columns = append(former.Columns, column)
 		}
 	}
@@ -136,4 +140,89 @@ func (f *follower) followLoggedNames(to *destination, logged *db.Table, numbers 
 	f.findings.formerNames = append(f.findings.formerNames, former)
 
 	return errReplan
+}
+
+// renameGuard keeps a copy from loading rows that it has read by a name which had passed to another column or table.
+type renameGuard struct {
+	mu sync.Mutex
+	renameReader
+	rules     rules.Set
+	isRenamed map[db.Name]bool
+}
+
+// hold passes rows on when the log has shown that their table had no rename before they were read.
+func (g *renameGuard) hold(table *db.Table, rows db.Rows) db.Rows {
+	if g.isRenamed == nil {
+		return rows
+	}
+
+	return witnessedRows{rows, func(ctx context.Context) (err error) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+
+		var renames []db.Rename
+		g.rules, renames, err = g.follow(ctx, g.rules, "")
+		for _, rename := range renames {
+			g.isRenamed[rename.To] = true
+		}
+
+		if g.isRenamed[table.Name] {
+			return fmt.Errorf("%w: %s", db.ErrInterrupted, alteredDuringCopy)
+		}
+
+		return err
+	}}
+}
+
+// prepareRules lets the rules reach the tables of the snapshot, and checks them.
+func (c *copier) prepareRules(ctx context.Context) error {
+	r := c.owner
+	if !r.state.Rules.IsActive() {
+		return nil
+	}
+
+	next, err := r.followRenames(ctx, r.state.Rules, "")
+	if err != nil {
+		return err
+	}
+
+	if next.Reveals(c.snapshot.Tables()...) {
+		return errReplan
+	}
+
+	if next, err = r.sync.see(ctx, next, c.snapshot.Tables()); err != nil {
+		return err
+	}
+
+	if err := r.extendRules(next); err != nil {
+		return err
+	}
+
+	if _, ok := r.sync.Source.(db.Renamer); ok {
+		c.guard.renameReader, c.guard.rules, c.guard.isRenamed = renameReader{sync: r.sync, position: r.state.Position}, r.state.Rules, map[db.Name]bool{}
+	}
+
+	return r.requireBindings(ctx, c.snapshot.Tables())
+}
+
+func (r *run) requireBindings(ctx context.Context, tables []*db.Table) error {
+	if !r.state.Rules.IsActive() {
+		return nil
+	}
+
+	earlier := r.state.KnownVersions()
+	for _, table := range tables {
+		if _, problems, err := r.sync.bindRules(ctx, r.state.Rules, earlier[table.ID], table); err != nil {
+			return err
+		} else if len(problems) > 0 {
+			return check.StopFor(problems)
+		}
+	}
+
+	return nil
+}
+
+// mayStoreRanges is false if the ranges of a copy would have masked values. Only a Surveyor divides pages instead of keys.
+func (r *run) mayStoreRanges(version *db.Table) bool {
+	return r.sync.isSurveyed() || !r.state.Rules.Bind(version).Masks(version.Key...)
 }

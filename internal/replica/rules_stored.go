@@ -8,7 +8,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // StoredRules are the rules of a sync for somebody who doesn't own it, such as verify. They are for one goroutine at a time.
@@ -19,8 +21,8 @@ type StoredRules struct {
 
 // OpenRules reads the rules from the target. It refuses other rules and another key. The caller closes the result.
 func (s *Sync) OpenRules(ctx context.Context, session db.Session) (*StoredRules, error) {
-	known, err := loadState(ctx, session, headItem, rulesItem, scopeItem)
-	if err == nil && known.Slot == "" && len(known.rules.Rules) == 0 {
+	known, err := state.Load(ctx, session, state.HeadItem, state.RulesItem, state.ScopeItem)
+	if err == nil && known.Slot == "" && len(known.Rules.Rules) == 0 {
 		err = s.refuseOtherRules(ctx, session)
 	}
 
@@ -28,21 +30,21 @@ func (s *Sync) OpenRules(ctx context.Context, session db.Session) (*StoredRules,
 		return nil, err
 	}
 
-	switch given, err := known.rules.With(s.Rules); {
+	switch given, err := known.Rules.With(s.Rules); {
 	case err != nil:
 		return nil, err
-	case len(given.Without(known.rules).Rules) > 0:
-		return nil, fault.Permanent(fmt.Errorf("%s is not among the rules of the sync", given.Without(known.rules).Rules[0]), "leave it out, or give it to mqbctl sync first")
-	case given.KeyID != known.rules.KeyID:
+	case len(given.Without(known.Rules).Rules) > 0:
+		return nil, fault.Permanent(fmt.Errorf("%s is not among the rules of the sync", given.Without(known.Rules).Rules[0]), "leave it out, or give it to mqbctl sync first")
+	case given.KeyID != known.Rules.KeyID:
 		return nil, fault.Permanent(errors.New("the target's hashes were made with another key"), "set "+rules.KeyVariable+" to the key of the sync")
 	}
 
-	stored := &StoredRules{renames: renameReader{sync: s, position: known.Position}, rules: known.rules}
-	if !known.rules.EditsRows() { // such a sync can be verified long after its log has expired
-		stored.rules.Renamed, stored.renames.position = s.renamedUntil(known.rules, known.Position), ""
+	stored := &StoredRules{renames: renameReader{sync: s, position: known.Position}, rules: known.Rules}
+	if !known.Rules.EditsRows() { // such a sync can be verified long after its log has expired
+		stored.rules.Renamed, stored.renames.position = s.renamedUntil(known.Rules, known.Position), ""
 	}
 
-	if known.rules.HasExclusions() {
+	if known.Rules.HasExclusions() {
 		if stored.rules, _, err = stored.renames.follow(ctx, stored.rules, ""); err != nil {
 			stored.Close()
 			return nil, err
@@ -61,9 +63,9 @@ func (s *Sync) refuseOtherRules(ctx context.Context, session db.Session) error {
 	}
 
 	var ruled []db.SyncItem
-	_, err := locator.ReadSyncs(ctx, []string{rulesItem}, func(item db.SyncItem) {
+	_, err := locator.ReadSyncs(ctx, []string{state.RulesItem}, func(item db.SyncItem) {
 		var set rules.Set
-		if item.Name == rulesItem && (json.Unmarshal([]byte(item.Value), &set) != nil || set.Without(s.withExclusions(rules.Set{})).IsActive()) {
+		if item.Name == state.RulesItem && (json.Unmarshal([]byte(item.Value), &set) != nil || set.Without(s.withExclusions(rules.Set{})).IsActive()) {
 			ruled = append(ruled, item)
 		}
 	})
@@ -92,7 +94,7 @@ func (r *StoredRules) Bind(ctx context.Context, version *db.Table) (_ *rules.Bin
 		return nil, err
 	}
 
-	return binding, stopFor(problems)
+	return binding, check.StopFor(problems)
 }
 
 // IsActive reports whether any rule filters, masks or excludes.
@@ -100,8 +102,8 @@ func (r *StoredRules) IsActive() bool { return r.rules.IsActive() }
 
 // RequireCurrent fails if the sync has got other rules since OpenRules.
 func (r *StoredRules) RequireCurrent(ctx context.Context, session db.Session) error {
-	known, err := loadState(ctx, session, rulesItem)
-	if err == nil && (len(known.rules.Without(r.rules).Rules) > 0 || known.rules.KeyID != r.rules.KeyID) {
+	known, err := state.Load(ctx, session, state.RulesItem)
+	if err == nil && (len(known.Rules.Without(r.rules).Rules) > 0 || known.Rules.KeyID != r.rules.KeyID) {
 		return fault.Permanent(errors.New("the sync has got other exclusions, filters or masks meanwhile"), "run the command again")
 	}
 

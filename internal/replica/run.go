@@ -10,6 +10,12 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/internal/replica/alter"
+	"github.com/mqbridge/mqb/internal/replica/audits"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/finish"
+	"github.com/mqbridge/mqb/internal/replica/sides"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // errReplan ends a round. The next one begins with what was committed.
@@ -17,8 +23,8 @@ var errReplan = errors.New("the tables have changed")
 
 // Job describes one run.
 type Job struct {
-	Owner Owner
-	// Yields makes the run end with ErrTakenOver if the last claim was made by another owner.
+	Owner state.Owner
+	// Yields makes the run end with state.ErrTakenOver if the last claim was made by another owner.
 	Yields bool
 	// Drains makes the run end when the target has everything that the source had at its start.
 	Drains bool
@@ -46,14 +52,14 @@ type Job struct {
 type run struct {
 	sync *Sync
 	job  Job
-	// These are nil until inspect has read the state. state is the same as term.state.
-	state   *state
-	term    *tenure
-	alterer *tableAlterer
+	// These are nil until inspect has read the state. state is the same as term.State.
+	state   *state.State
+	term    *state.Term
+	alterer *alter.Alterer
 
 	findings      *findings
 	defaultSchema string
-	audit         Audit
+	audit         audits.Handle
 	// server is the db.Site.Server of the source.
 	server string
 	// isInspected has the tables that were checked before the claim.
@@ -73,13 +79,13 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 	r := &run{sync: s, job: job, findings: newFindings()}
 	defer func() {
 		if r.term != nil {
-			r.term.closeSession()
+			r.term.Close()
 		}
 	}()
 
 	err := r.claim(ctx)
 	if err == nil {
-		defer r.audit.start(ctx, r.term, s.Auditor)()
+		defer r.audit.Start(ctx, r.term, s.Auditor)()
 	}
 
 	for err == nil {
@@ -87,7 +93,7 @@ func (s *Sync) Run(ctx context.Context, job Job) error {
 			break
 		}
 
-		err = r.term.reload(ctx)
+		err = r.term.Reload(ctx)
 	}
 
 	if fault.Classify(err) == fault.ClassGap {
@@ -109,26 +115,26 @@ func (r *run) claim(ctx context.Context) error {
 	}
 
 	inspected := r.state.Slot
-	if err := r.term.takeUnfinished(ctx); err != nil {
+	if err := r.term.TakeUnfinished(ctx); err != nil {
 		return err
 	}
 
-	if r.state.switching.isOpen() && r.state.switching.ID != r.job.Owner.ID {
-		r.sync.fences().warnOfFences(ctx, r.state, true)
+	if r.state.Switching.IsOpen() && r.state.Switching.ID != r.job.Owner.ID {
+		r.sync.Fences().LogWarnings(ctx, r.state, true)
 	}
 
 	// The previous owner may have begun in between, with another source.
 	if r.state.Slot != inspected {
-		if _, err := r.requireOwnSides(ctx, r.term.session); err != nil {
+		if _, err := r.requireOwnSides(ctx, r.term.Session); err != nil {
 			return err
 		}
 	}
 
-	if len(r.state.undo) > 0 { // the check has seen the target before the undo
+	if len(r.state.Undo) > 0 { // the check has seen the target before the undo
 		r.job.IsChecked = false
 	}
 
-	if err := undoFinalSteps(ctx, r.term); err != nil {
+	if err := finish.UndoFinalSteps(ctx, r.term); err != nil {
 		return err
 	}
 
@@ -140,7 +146,7 @@ func (r *run) claim(ctx context.Context) error {
 		return err
 	}
 
-	return r.alterer.allowNullDates(ctx)
+	return r.alterer.AllowNullDates(ctx)
 }
 
 // inspect reads the state without disturbing its owner, and decides whether this run may claim it.
@@ -151,22 +157,22 @@ func (r *run) inspect(ctx context.Context) error {
 	}
 	defer session.Close()
 
-	if r.state, err = loadState(ctx, session); err != nil {
+	if r.state, err = state.Load(ctx, session); err != nil {
 		return err
 	}
 
 	r.prepareTerm()
 
-	switch last := r.state.owner; {
+	switch last := r.state.Owner; {
 	case r.state.IsFinished:
-		return r.sync.store().errAlreadyFinished()
+		return r.sync.store().FinishedError()
 	case last.ID == r.job.Owner.ID && last.Epoch > r.job.Owner.Epoch:
 		return &checkpoint.FencedError{Key: r.sync.Name, Epoch: r.job.Owner.Epoch, Stored: last.Epoch}
 	case last.ID != r.job.Owner.ID && r.job.Yields:
-		return errOtherOwner
+		return state.ErrOtherOwner
 	}
 
-	r.sync.applyExclusions(r.state.rules)
+	r.sync.applyExclusions(r.state.Rules)
 	placements, err := r.requireOwnSides(ctx, session)
 	if err != nil || r.state.Position != "" {
 		return err
@@ -183,7 +189,7 @@ func (r *run) inspect(ctx context.Context) error {
 
 	grave, err := r.findProblems(ctx, session, placements)
 	if err == nil && len(grave) == 0 && !r.job.IsChecked {
-		grave, err = r.sync.Schema().checkSchema(ctx, session, r.state)
+		grave, err = r.sync.Schema().Check(ctx, session, r.state)
 		grave = slices.DeleteFunc(grave, func(problem db.Problem) bool { return problem.IsWarning })
 	}
 
@@ -191,20 +197,20 @@ func (r *run) inspect(ctx context.Context) error {
 		return err
 	}
 
-	// The owner may have begun meanwhile, and its rows would look like those of the user.
-	if later, err := loadState(ctx, session, headItem); err != nil {
+	// The owner may have begun meanwhile, and its rows would look like the user's.
+	if later, err := state.Load(ctx, session, state.HeadItem); err != nil {
 		return err
 	} else if later.Position != "" {
 		return r.inspect(ctx)
 	}
 
-	return fault.Permanent(&ProblemsError{grave}, "")
+	return check.StopFor(grave)
 }
 
 func (r *run) prepareTerm() {
 	s, job := r.sync, r.job
-	r.term = s.store().newTerm(r.state, termClaim{Owner: job.Owner, Gate: job.Gate, CommitGate: job.CommitGate, OnClaim: job.OnClaim, OnCommit: job.OnCommit})
-	r.alterer = &tableAlterer{Term: r.term, Target: s.Target, Choices: s.Choices, Rules: s.Rules, Log: s.Log, Compare: s.compare, OnAlter: r.audit.interrupt}
+	r.term = s.store().NewTerm(r.state, state.Claim{Owner: job.Owner, Gate: job.Gate, CommitGate: job.CommitGate, OnClaim: job.OnClaim, OnCommit: job.OnCommit})
+	r.alterer = &alter.Alterer{Term: r.term, Target: s.Target, Choices: s.Choices, Rules: s.Rules, Log: s.Log, Compare: s.compare, OnAlter: r.audit.Interrupt}
 }
 
 // place returns the name of a table in the target.
@@ -220,24 +226,24 @@ func (r *run) hasJustPassed(placements []db.Placement) bool {
 
 // requireOwnSides returns the tables that it has looked at. If the sync continues, new ones are left to admit.
 func (r *run) requireOwnSides(ctx context.Context, session db.Session) (tables []db.Placement, err error) {
-	purpose := toContinue
+	purpose := sides.ToContinue
 	if r.startsOver() {
-		purpose = toStartOver
+		purpose = sides.ToStartOver
 	}
 
-	if r.state.Position != "" && purpose == toContinue {
-		tables = r.sync.sides().ownedTables(r.state)
+	if r.state.Position != "" && purpose == sides.ToContinue {
+		tables = r.sync.sides().OwnedTables(r.state)
 	} else if tables, err = r.sync.Placements(ctx); err != nil {
 		return nil, err
 	}
 
-	found, err := r.sync.sides().requireSides(ctx, session, r.state, tables, purpose)
+	found, err := r.sync.sides().Require(ctx, session, r.state, tables, purpose)
 	if err != nil {
 		return nil, err
 	}
 
-	r.server = found.source.Server
-	return tables, r.sync.sides().proveRelated(ctx, found)
+	r.server = found.Source.Server
+	return tables, r.sync.sides().ProveRelated(ctx, found)
 }
 
 // findProblems logs the warnings about some tables, and returns their other problems.
@@ -257,7 +263,7 @@ func (r *run) findProblems(ctx context.Context, session db.Session, placements [
 // startsOver reports whether an operator has asked for a new start: with a request, or with a reset of the route.
 func (r *run) startsOver() bool {
 	isReset := r.state.Route == r.job.Owner.ID && r.state.Series != r.job.Owner.Series
-	return isReset || nextIntent(r.state) == toStartOver
+	return isReset || sides.NextIntent(r.state) == sides.ToStartOver
 }
 
 // begin stores the name of the slot before the source creates it.
@@ -279,34 +285,28 @@ func (r *run) begin(ctx context.Context, identity string) error {
 		r.renameSlot()
 	}
 
-	r.state.Format, r.state.Identity, r.state.Server, r.state.Route, r.state.Series = format, identity, r.server, r.job.Owner.ID, r.job.Owner.Series
+	r.state.Format, r.state.Identity, r.state.Server, r.state.Route, r.state.Series = state.PlainFormat, identity, r.server, r.job.Owner.ID, r.job.Owner.Series
 	switch {
-	case r.state.rules.HasReplacements():
-		r.state.Format = replacingFormat
-	case r.state.rules.HasExclusions():
-		r.state.Format = excludingFormat
-	case r.state.rules.IsActive():
-		r.state.Format = ruledFormat
+	case r.state.Rules.HasReplacements():
+		r.state.Format = state.ReplacingFormat
+	case r.state.Rules.HasExclusions():
+		r.state.Format = state.ExcludingFormat
+	case r.state.Rules.IsActive():
+		r.state.Format = state.RuledFormat
 	}
 
 	scope := r.sync.Scope
-	scope.Selection.ExcludedColumns = r.state.rules.ExcludedPatterns()
-	r.state.unsaved[scopeItem] = encode(scope)
+	scope.Selection.ExcludedColumns = r.state.Rules.ExcludedPatterns()
+	r.state.Unsaved[state.ScopeItem] = state.Encode(scope)
 
 	return r.commitProven(ctx)
 }
 
 // CheckOwner returns nil if the last claim was made by owner. It may be called beside Run.
-func (s *Sync) CheckOwner(ctx context.Context, owner Owner) error {
-	session, err := s.Target.Connect(ctx, 0)
-	if err != nil {
-		return err
-	}
-	defer session.Close()
-
-	known, err := loadState(ctx, session, ownerItem)
-	if err == nil && (known.owner.ID != owner.ID || known.owner.Epoch != owner.Epoch) {
-		err = &checkpoint.FencedError{Key: s.Name, Epoch: owner.Epoch, Stored: known.owner.Epoch}
+func (s *Sync) CheckOwner(ctx context.Context, owner state.Owner) error {
+	known, err := s.store().Read(ctx, state.OwnerItem)
+	if err == nil && (known.Owner.ID != owner.ID || known.Owner.Epoch != owner.Epoch) {
+		err = &checkpoint.FencedError{Key: s.Name, Epoch: owner.Epoch, Stored: known.Owner.Epoch}
 	}
 
 	return err
@@ -349,9 +349,9 @@ func (r *run) runRound(ctx context.Context) error {
 		copyErr = copier.run(ctx)
 	}()
 
-	if r.state.has((*tableState).isFollowed) && !r.state.has(isAwaited) {
+	if r.state.Has((*state.Table).IsFollowed) && !r.state.Has(state.IsAwaited) {
 		if err = r.follow(ctx, copied); errors.Is(err, errReplan) {
-			err = r.term.session.Rollback(ctx) // the copy may need its locks
+			err = r.term.Session.Rollback(ctx) // the copy may need its locks
 		}
 	}
 

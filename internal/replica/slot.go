@@ -3,10 +3,12 @@ package replica
 import (
 	"context"
 	"crypto/rand"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // The source can't compare terms, so a frozen run may wake up and create or release the slot that it knows. That is
@@ -27,23 +29,23 @@ func (r *run) renameSlot() {
 	r.state.Slot = r.sync.slotPrefix() + strings.ToLower(rand.Text()[:8])
 }
 
-func (s *Sync) releaseFormerSlots(ctx context.Context, term *tenure) error {
-	for _, slot := range term.state.FormerSlots {
+func (s *Sync) releaseFormerSlots(ctx context.Context, term *state.Term) error {
+	for _, slot := range term.State.FormerSlots {
 		if err := s.Source.Release(ctx, slot); err != nil {
 			return err
 		}
 	}
 
-	if len(term.state.FormerSlots) <= keptSlotNames {
+	if len(term.State.FormerSlots) <= keptSlotNames {
 		return nil
 	}
 
-	term.state.FormerSlots = term.state.FormerSlots[len(term.state.FormerSlots)-keptSlotNames:]
-	return term.commit(ctx, 0)
+	term.State.FormerSlots = term.State.FormerSlots[len(term.State.FormerSlots)-keptSlotNames:]
+	return term.Commit(ctx, 0)
 }
 
 // warnOfMissingSlot comes before the sync gives its slot up. That may be in an earlier source, or in the original of a clone.
-func (s *Sync) warnOfMissingSlot(ctx context.Context, known *state) {
+func (s *Sync) warnOfMissingSlot(ctx context.Context, known *state.State) {
 	if _, hasSlots := s.Source.(db.Retainer); !hasSlots || known.Position == "" || known.IsFinished {
 		return
 	}
@@ -120,7 +122,7 @@ func (r *run) releaseIfAbandoned(ctx context.Context) {
 	}
 	defer session.Close()
 
-	stored, err := loadState(ctx, session, headItem)
+	stored, err := state.Load(ctx, session, state.HeadItem)
 	if err != nil || stored.Slot == r.state.Slot && !stored.IsFinished {
 		return
 	}
@@ -129,3 +131,58 @@ func (r *run) releaseIfAbandoned(ctx context.Context) {
 		r.sync.Log.Warn("the source may keep a slot that nobody reads (drop it)", "slot", r.state.Slot, "error", err)
 	}
 }
+
+// slotNameTimeout keeps a target that hangs from delaying the measurement of the source.
+const slotNameTimeout = 3 * time.Second
+
+// SlotMeter measures the log that the source keeps for a sync, whether it runs or not. It is not safe
+// for concurrent use.
+type SlotMeter struct {
+	Sync *Sync
+	slot string // "" until the target has named it
+}
+
+// RetainedLog returns bytes, or -1 if there is no slot. Only the target knows the name of the slot. Until it
+// has answered, the largest slot of all syncs with this name counts.
+func (m *SlotMeter) RetainedLog(ctx context.Context) (int64, error) {
+	retainer, ok := m.Sync.Source.(db.Retainer)
+	if !ok {
+		return -1, nil
+	}
+
+	if m.slot == "" {
+		slot, err := m.readSlotName(ctx)
+		if err != nil {
+			return retainer.RetainedLog(ctx, "^"+regexp.QuoteMeta(m.Sync.slotPrefix())+"[a-z0-9]+$")
+		}
+
+		m.slot = slot
+	}
+
+	bytes, err := retainer.RetainedLog(ctx, "^"+regexp.QuoteMeta(m.slot)+"$")
+	if err == nil && bytes < 0 {
+		m.slot = "" // a sync that starts over has a new name
+	}
+
+	return bytes, err
+}
+
+// MeasureSlot is SlotMeter.RetainedLog for the slot of a Status.
+func (s *Sync) MeasureSlot(ctx context.Context, slot string) (int64, error) {
+	return (&SlotMeter{Sync: s, slot: slot}).RetainedLog(ctx)
+}
+
+func (m *SlotMeter) readSlotName(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, slotNameTimeout)
+	defer cancel()
+
+	known, err := m.Sync.store().Read(ctx, state.HeadItem)
+	if err != nil {
+		return "", err
+	}
+
+	return known.Slot, nil
+}
+
+// slotPrefix begins the names of all slots of the sync.
+func (s *Sync) slotPrefix() string { return "mqb_" + s.Name[:min(len(s.Name), 36)] + "_" }

@@ -1,16 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/inbox"
 )
-
-// maxHeldBytes bounds the changes that stay uncommitted only so that a new column appears at the right moment. After
-// them it appears early or late. Otherwise a long backlog would be one transaction, which locks the table against readers.
-const maxHeldBytes = 16 << 20
 
 // survey is what a follower knows about the catalog of a db.Surveyor. The package comment has the rules.
 type survey struct {
@@ -51,7 +49,7 @@ func (f *follower) beginSurvey(ctx context.Context) error {
 		return nil
 	}
 
-	f.survey.stamper = f.inbox.stream.(db.Stamper)
+	f.survey.stamper = f.inbox.Stream.(db.Stamper)
 	for _, to := range f.destinations {
 		stored, base := to.versions()
 		to.From = source.Restore(*stored)
@@ -93,7 +91,7 @@ func (f *follower) surveyCatalog(ctx context.Context) error {
 		return err
 	}
 
-	next, err := f.sync.see(ctx, f.state.rules, s.tables)
+	next, err := f.sync.see(ctx, f.state.Rules, s.tables)
 	if err != nil {
 		return err
 	}
@@ -127,7 +125,7 @@ func (f *follower) compareCatalog(ctx context.Context) error {
 	for _, version := range f.survey.tables {
 		name := f.run.place(version)
 		byID[version.ID], byName[name] = version, version
-		hasReturned = hasReturned || f.state.tables[name] != nil && f.state.tables[name].IsGone
+		hasReturned = hasReturned || f.state.Tables[name] != nil && f.state.Tables[name].IsGone
 	}
 
 	for _, to := range f.destinations {
@@ -163,7 +161,7 @@ func (f *follower) advance(ctx context.Context, to *destination, present *db.Tab
 	changes := db.Diff(*stored, present)
 	if changes.Rewrite != "" {
 		doubt = changes.Rewrite
-	} else if changes.Before.Name != present.Name && !f.run.canRename(to.table.tableState, present) {
+	} else if changes.Before.Name != present.Name && !f.run.canRename(to.table.Table, present) {
 		doubt = "it was renamed to " + present.Name.String()
 	}
 
@@ -209,7 +207,7 @@ func (f *follower) prepareUnsettled(ctx context.Context) error {
 			return err
 		}
 
-		if err := f.term.commit(ctx, 0); err != nil {
+		if err := f.term.Commit(ctx, 0); err != nil {
 			return err
 		}
 	}
@@ -251,7 +249,7 @@ func (f *follower) adoptPending(ctx context.Context, destinations ...*destinatio
 func (f *follower) settle(ctx context.Context) (mayCommit bool, err error) {
 	s := &f.survey
 	isEarly := s.mark != "" && !f.sync.Source.HasReached(f.reached, s.mark)
-	if isEarly && (s.isStrict || f.waits || s.heldBytes < maxHeldBytes) {
+	if isEarly && (s.isStrict || f.waits || s.heldBytes < inbox.MaxHeldBytes) {
 		return false, nil
 	}
 
@@ -285,4 +283,85 @@ func (f *follower) settleTable(ctx context.Context, to *destination) error {
 	*base, to.traced = nil, traced{trace: to.trace, latest: to.latest, isDropped: to.isDropped}
 	f.saveVersions(to)
 	return nil
+}
+
+// projection turns the rows in the log of a db.Surveyor into rows of the version that a destination has.
+type projection struct {
+	// logged is the Table of the events for which it holds.
+	logged *db.Table
+	// picks has the index in a logged row for each column, or -1 if that was added later. It is nil if the rows fit.
+	picks []int
+}
+
+// project returns the rows of a change for a destination. They are valid until applyChanges returns.
+func (f *follower) project(ctx context.Context, to *destination, c *inbox.Change) (old, new db.Row, err error) {
+	if to.logged != c.Table {
+		if err := f.match(ctx, to, c.Table); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	if doubt := cmp.Or(to.trace.Check(c.Old), to.trace.Check(c.New)); doubt != "" {
+		return nil, nil, f.copyAgain(to.table, doubt)
+	}
+
+	return f.pick(to, c.Old), f.pick(to, c.New), nil
+}
+
+// match alters the table as late as possible, since that locks it until the commit.
+func (f *follower) match(ctx context.Context, to *destination, logged *db.Table) error {
+	numbers, doubt := to.trace.Match(logged)
+	if doubt != "" {
+		return f.copyAgain(to.table, doubt)
+	}
+
+	if err := f.followLoggedNames(to, logged, numbers); err != nil {
+		return err
+	}
+
+	if to.pending != nil && (to.From.Spell == nil || !fitsBefore(to.pending, numbers) || f.state.Rules.Reveals(to.From)) {
+		if err := f.adoptPending(ctx, to); err != nil {
+			return err
+		}
+	}
+
+	picks, isSame := make([]int, len(to.From.Columns)), len(numbers) == len(to.From.Columns)
+	for i, column := range to.From.Columns {
+		if picks[i] = slices.Index(numbers, column.Number); picks[i] < 0 && !column.HasFill {
+			return f.copyAgain(to.table, "the log lacks its column "+column.Name)
+		}
+
+		isSame = isSame && picks[i] == i
+	}
+
+	if to.logged, to.picks = logged, picks; isSame {
+		to.picks = nil
+	}
+
+	return nil
+}
+
+// fitsBefore reports whether the earlier version of a table can take rows with some columns.
+func fitsBefore(changes *db.Difference, numbers []int) bool {
+	isMissing := func(column db.Column) bool { return !slices.Contains(numbers, column.Number) }
+	return len(changes.Retyped)+len(changes.Relaxed)+len(changes.DroppedUnique) == 0 &&
+		!slices.ContainsFunc(changes.Before.Columns, isMissing) &&
+		!slices.ContainsFunc(changes.Added, func(i int) bool { return !isMissing(changes.After.Columns[i]) })
+}
+
+func (f *follower) pick(to *destination, row db.Row) db.Row {
+	if to.picks == nil || len(row) == 0 {
+		return row
+	}
+
+	first := len(f.projected)
+	for i, at := range to.picks {
+		if at < 0 {
+			f.projected = append(f.projected, to.From.Columns[i].Fill)
+		} else {
+			f.projected = append(f.projected, row[at])
+		}
+	}
+
+	return slices.Clip(f.projected[first:])
 }

@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
+	"github.com/mqbridge/mqb/internal/replica/audits"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/sides"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -30,7 +33,7 @@ type Sync struct {
 	// PairFinisher hands the source over to a target of another system. It may be nil.
 	PairFinisher db.Finisher
 	// Auditor runs beside each run, until ctx ends. It may be nil.
-	Auditor func(ctx context.Context, audit *Audit)
+	Auditor func(ctx context.Context, audit *audits.Handle)
 	// OpenOpposite opens the sync from the target to the source, under its usual name if name is "". Only a switch needs it.
 	OpenOpposite func(name string) (*Sync, error)
 
@@ -46,7 +49,7 @@ type Sync struct {
 type Settings struct {
 	// Name is db.Options.Sync.
 	Name string
-	Scope
+	state.Scope
 	// Choices is db.Options.Choices.
 	Choices db.Choices
 	// Rules are added to those that the target remembers.
@@ -61,14 +64,6 @@ type Settings struct {
 	MaxRate int64
 	// RangeRows is the size of a range of the copy. 0 means defaultRangeRows.
 	RangeRows int64
-}
-
-// Scope says what is synced, and where to. The target remembers it for commands that look at the sync.
-type Scope struct {
-	// Selection is that of the source.
-	Selection db.Selection `json:"selection"`
-	// Schemas has the target's name for a schema of the source, if it differs.
-	Schemas map[string]string `json:"schemas,omitempty"`
 }
 
 // Close closes both sides.
@@ -131,13 +126,13 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 	}
 	defer session.Close()
 
-	known, err := loadState(ctx, session)
+	known, err := state.Load(ctx, session)
 	if err != nil {
 		return s.explainRefusal(ctx, placements, err)
 	}
 
 	if known.IsFinished {
-		return nil, s.store().errAlreadyFinished()
+		return nil, s.store().FinishedError()
 	}
 
 	if err := s.checkChoices(known); err != nil {
@@ -145,7 +140,7 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 	}
 
 	wasExcluding := s.Excluder.Load().HasExclusions()
-	if s.applyExclusions(known.rules).HasExclusions() || wasExcluding {
+	if s.applyExclusions(known.Rules).HasExclusions() || wasExcluding {
 		if placements, err = s.Placements(ctx); err != nil {
 			return nil, err
 		}
@@ -161,20 +156,20 @@ func (s *Sync) Check(ctx context.Context) ([]db.Problem, error) {
 		return nil, err
 	}
 
-	if known.Position == "" && !slices.ContainsFunc(problems, isGrave) {
+	if known.Position == "" && !slices.ContainsFunc(problems, check.IsGrave) {
 		s.passed.Store(&placements)
 	}
 
 	// The run undoes an interrupted finish first, and then checks the target again.
-	if len(known.undo) > 0 {
+	if len(known.Undo) > 0 {
 		problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.SpoilsRows || problem.MayBeUndone })
 	}
 
 	problems = slices.DeleteFunc(problems, func(problem db.Problem) bool { return problem.IsPreparable })
 
 	// A missing right is among the problems already.
-	ofSchema, err := s.Schema().checkSchema(ctx, session, known)
-	if err != nil && !slices.ContainsFunc(problems, isGrave) {
+	ofSchema, err := s.Schema().Check(ctx, session, known)
+	if err != nil && !slices.ContainsFunc(problems, check.IsGrave) {
 		return nil, err
 	}
 
@@ -187,7 +182,7 @@ func (s *Sync) explainRefusal(ctx context.Context, placements []db.Placement, re
 		return nil, refusal
 	}
 
-	if problems, err := s.Target.Check(ctx, placements); err == nil && slices.ContainsFunc(problems, isGrave) {
+	if problems, err := s.Target.Check(ctx, placements); err == nil && slices.ContainsFunc(problems, check.IsGrave) {
 		ofSource, err := s.Source.Check(ctx, "", versionsOf(placements))
 		return append(db.InSource(ofSource), problems...), err
 	}
@@ -197,18 +192,18 @@ func (s *Sync) explainRefusal(ctx context.Context, placements []db.Placement, re
 
 // checkSidesFirst checks only the tables that the sync may write, so that no problem advises to overwrite the others.
 // Once the sync has begun, a new table stops only itself.
-func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *state, tables []db.Placement) ([]db.Problem, error) {
-	found, err := s.sides().establishSides(ctx, session, known, tables, nextIntent(known))
+func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *state.State, tables []db.Placement) ([]db.Problem, error) {
+	found, err := s.sides().Establish(ctx, session, known, tables, sides.NextIntent(known))
 	if err != nil {
 		return nil, err
 	}
 
 	var free []db.Placement
-	conflicts := found.problems(tables)
+	conflicts := found.Problems(tables)
 	for _, table := range tables {
-		if _, hasConflict := found.conflicts[table.Name]; !hasConflict {
+		if _, hasConflict := found.Conflicts[table.Name]; !hasConflict {
 			free = append(free, table)
-		} else if !found.waitsAlone(table) {
+		} else if !found.WaitsAlone(table) {
 			return conflicts, nil
 		}
 	}
@@ -218,14 +213,14 @@ func (s *Sync) checkSidesFirst(ctx context.Context, session db.Session, known *s
 	}
 
 	problems, err := s.checkTables(ctx, session, known, free)
-	return slices.Concat(conflicts, db.InSource(found.source.unread), found.target.unread, problems), err
+	return slices.Concat(conflicts, db.InSource(found.Source.Unread), found.Target.Unread, problems), err
 }
 
-func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
+func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state.State, placements []db.Placement) ([]db.Problem, error) {
 	// Once the sync has begun, a new table with a problem stops only itself.
 	var followed, added []db.Placement
 	for _, placement := range placements {
-		if known.Position == "" || known.tables[placement.Name] != nil {
+		if known.Position == "" || known.Tables[placement.Name] != nil {
 			followed = append(followed, placement)
 		} else {
 			added = append(added, placement)
@@ -248,7 +243,7 @@ func (s *Sync) checkTables(ctx context.Context, session db.Session, known *state
 	return problems, err
 }
 
-func (s *Sync) check(ctx context.Context, session db.Session, known *state, placements []db.Placement) ([]db.Problem, error) {
+func (s *Sync) check(ctx context.Context, session db.Session, known *state.State, placements []db.Placement) ([]db.Problem, error) {
 	tables := versionsOf(placements)
 	problems, err := s.Source.Check(ctx, known.Slot, tables)
 	if err != nil {
@@ -284,13 +279,13 @@ func (s *Sync) check(ctx context.Context, session db.Session, known *state, plac
 		}
 
 		sources[placement.Name] = placement.From.Name
-		if known.tables[placement.Name] != nil {
+		if known.Tables[placement.Name] != nil {
 			continue
 		}
 
 		// A missing right is among the problems already, with the statement that grants it.
 		found, err := s.checkExisting(ctx, session, placement)
-		if err != nil && (fault.Classify(err) != fault.ClassPermanent || !slices.ContainsFunc(ofTarget, isGrave)) {
+		if err != nil && (fault.Classify(err) != fault.ClassPermanent || !slices.ContainsFunc(ofTarget, check.IsGrave)) {
 			return nil, err
 		}
 
@@ -300,8 +295,6 @@ func (s *Sync) check(ctx context.Context, session db.Session, known *state, plac
 	return problems, nil
 }
 
-func isGrave(problem db.Problem) bool { return !problem.IsWarning }
-
 // checkExisting checks a table that the target had before the sync knew it.
 func (s *Sync) checkExisting(ctx context.Context, session db.Session, table db.Placement) (problems []db.Problem, err error) {
 	existing, err := session.Describe(ctx, table.Name)
@@ -309,7 +302,7 @@ func (s *Sync) checkExisting(ctx context.Context, session db.Session, table db.P
 		return nil, err
 	}
 
-	if problem := checkKey(table, existing); problem != nil {
+	if problem := check.Key(table, existing); problem != nil {
 		problems = append(problems, *problem)
 	}
 
@@ -323,44 +316,61 @@ func (s *Sync) checkExisting(ctx context.Context, session db.Session, table db.P
 	return problems, err
 }
 
-// checkKey returns a problem unless the target finds rows by the key of the source.
-func checkKey(table db.Placement, existing *db.Table) *db.Problem {
-	want := keyNames(table.From)
-	isSame := func(names []string) bool {
-		return slices.Equal(slices.Sorted(slices.Values(names)), slices.Sorted(slices.Values(want)))
-	}
-	isIndexed := slices.ContainsFunc(existing.Indexes, func(index db.Index) bool { return index.IsUnique && isSame(index.Columns) })
-	if len(want) == 0 || isSame(keyNames(existing)) || isIndexed {
-		return nil
-	}
-
-	columns := strings.Join(want, ", ")
-	return &db.Problem{
-		What: fmt.Sprintf("%s of the target doesn't have the key of the source (%s)", table.Name, columns),
-		Fix:  fmt.Sprintf("-- Run ALTER TABLE %s ADD PRIMARY KEY (%s), or rename the table so that the sync creates a new one.", table.Name, columns),
-	}
+// fenceFinder is the Session of a target that may have been the source of a switch.
+type fenceFinder interface {
+	// CheckFences returns a problem for each fence on some tables.
+	CheckFences(ctx context.Context, tables []db.Placement) ([]db.Problem, error)
 }
 
-func keyNames(table *db.Table) []string {
-	names := make([]string, len(table.Key))
-	for i, column := range table.Key {
-		names[i] = table.Columns[column].Name
+// checkOldFences keeps a new sync out of fenced tables. Its end would not remove that fence, so no side might take writes.
+func checkOldFences(ctx context.Context, session db.Session, known *state.State, tables []db.Placement) ([]db.Problem, error) {
+	if finder, ok := session.(fenceFinder); ok && known.Position == "" && known.TargetFence == "" {
+		return finder.CheckFences(ctx, tables)
 	}
 
-	return names
+	return nil, nil
 }
 
-// ProblemsError lists the problems that stop a sync.
-type ProblemsError struct{ Problems []db.Problem }
-
-func (e *ProblemsError) Error() string {
-	texts := make([]string, len(e.Problems))
-	for i, problem := range e.Problems {
-		texts[i] = problem.What
-		if problem.Fix != "" {
-			texts[i] += " (" + strings.TrimPrefix(problem.Fix, "-- ") + ")"
-		}
+// StoredChoices returns what the target remembers.
+func (s *Sync) StoredChoices(ctx context.Context) (db.Choices, error) {
+	known, err := s.store().Read(ctx, state.ChoicesItem)
+	if err != nil {
+		return db.Choices{}, err
 	}
 
-	return strings.Join(texts, "; ")
+	return known.Choices, nil
+}
+
+// checkChoices refuses to continue a sync with other types or values than its tables have.
+func (s *Sync) checkChoices(known *state.State) error {
+	beginAgain := "leave it out; to begin again with an empty target, " + remedy.SyncInTheWay(s.Advice)
+	isTranslated := func(table *state.Table) bool {
+		return table.Newest() != nil && table.Newest().System != s.Target.Traits().System
+	}
+	if s.Choices.Or(known.Choices).IsFull() != known.Choices.IsFull() && known.Has(isTranslated) {
+		return fault.Permanent(errors.New("the setting schema decides the types of the columns, so it can't change after the copy has begun"),
+			beginAgain)
+	}
+
+	isRevoked := func(was, is string) bool { return was != "" && was != db.ChoiceFail && is != "" && is != was }
+	if known.Has(isTranslated) && (isRevoked(known.Choices.ZeroDates, s.Choices.ZeroDates) || isRevoked(known.Choices.NULChars, s.Choices.NULChars)) {
+		return fault.Permanent(errors.New("the setting for zero dates or NUL characters can't change again, since the target may have rows that it has changed"),
+			beginAgain)
+	}
+
+	return nil
+}
+
+// saveChoices adds them to the next commit. Both sides got theirs when they were opened, and can't take later ones.
+func (r *run) saveChoices() error {
+	if r.sync.Choices.Or(r.state.Choices) != r.sync.Choices {
+		return fault.Permanent(errors.New("another process has changed the settings of the sync"), "start the sync again")
+	}
+
+	if err := r.sync.checkChoices(r.state); err != nil || r.sync.Choices == r.state.Choices {
+		return err
+	}
+
+	r.state.Choices, r.state.Unsaved[state.ChoicesItem] = r.sync.Choices, state.Encode(r.sync.Choices)
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // Try lets the target try the definitions of the tables that the sync has yet to create or alter, and counts those that
@@ -60,12 +61,12 @@ func (s *Sync) Try(ctx context.Context) (accepted int, problems db.Problems, err
 
 // listUndefined leaves out the tables that the sync has in their present form, and those that wait for a problem.
 func (s *Sync) listUndefined(ctx context.Context, session db.Session) ([]db.Placement, error) {
-	known, err := loadState(ctx, session)
+	known, err := state.Load(ctx, session)
 	if err != nil {
 		return nil, err
 	}
 
-	set, err := s.applyExclusions(known.rules).With(s.Rules)
+	set, err := s.applyExclusions(known.Rules).With(s.Rules)
 	if err != nil {
 		return nil, err
 	}
@@ -76,20 +77,11 @@ func (s *Sync) listUndefined(ctx context.Context, session db.Session) ([]db.Plac
 	}
 
 	return slices.DeleteFunc(placements, func(placement db.Placement) bool {
-		table := known.tables[placement.Name]
+		table := known.Tables[placement.Name]
 		if table == nil {
-			return known.isRefused(placement.Name)
+			return known.IsRefused(placement.Name)
 		}
 
-		return table.newest() != nil && db.HasSameColumns(table.newest(), placement.From)
+		return table.Newest() != nil && db.HasSameColumns(table.Newest(), placement.From)
 	}), err
-}
-
-// newest returns the version of its copy, else the published one, or nil.
-func (t *tableState) newest() *db.Table {
-	if t.copy != nil {
-		return t.copy.Table
-	}
-
-	return t.Live
 }

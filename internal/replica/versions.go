@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // Reasons for a new copy.
@@ -18,7 +19,7 @@ const (
 // versions returns the places of a destination's version and of its base in the state.
 func (d *destination) versions() (stored, base **db.Table) {
 	if d.isStaging {
-		return &d.table.copy.Table, &d.table.copy.Base
+		return &d.table.Copy.Table, &d.table.Copy.Base
 	}
 
 	return &d.table.Live, &d.table.Base
@@ -35,8 +36,8 @@ func (d *destination) version() *db.Table {
 }
 
 func (f *follower) saveVersions(to *destination) {
-	if f.state.saveTable(to.table.tableState); to.isStaging {
-		f.state.saveCopy(to.table.tableState)
+	if f.state.SaveTable(to.table.Table); to.isStaging {
+		f.state.SaveCopy(to.table.Table)
 	}
 }
 
@@ -79,8 +80,8 @@ func (f *follower) adoptChanges(ctx context.Context, to *destination, changes *d
 	}
 
 	to.From, *stored = changes.After, is
-	if !bytes.Equal(encode(was), encode(is)) || !changes.IsEmpty() {
-		to.table.noteObsolete(changes)
+	if !bytes.Equal(state.Encode(was), state.Encode(is)) || !changes.IsEmpty() {
+		to.table.NoteObsolete(changes)
 		f.saveVersions(to)
 	}
 
@@ -105,7 +106,7 @@ func (f *follower) alter(ctx context.Context, to *destination, changes *db.Diffe
 		}
 	}
 
-	rewrite, err := f.alterer.alterTable(ctx, table.tableState, to.Name, changes)
+	rewrite, err := f.alterer.AlterTable(ctx, table.Table, to.Name, changes)
 	if err == nil && rewrite != "" {
 		return f.copyAgain(table, rewrite)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/dbtest"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // TestSyncs runs the engine between two databases in memory, through migrations, kills, freezes and lost
@@ -179,7 +180,7 @@ func (w *syncWorld) startOwner() {
 	w.latest = epoch
 	w.mu.Unlock()
 
-	owner, job := w.connect(w.newLink(), epoch), replica.Job{Owner: replica.Owner{ID: "route", Epoch: epoch}, OnClaim: func() {
+	owner, job := w.connect(w.newLink(), epoch), replica.Job{Owner: state.Owner{ID: "route", Epoch: epoch}, OnClaim: func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.claimed = max(w.claimed, epoch)
@@ -227,7 +228,7 @@ func (w *syncWorld) runHistory() {
 	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
 	defer cancel()
 
-	err := operator.Run(ctx, replica.Job{Owner: replica.Owner{ID: "command"}, Drains: true})
+	err := operator.Run(ctx, replica.Job{Owner: state.Owner{ID: "command"}, Drains: true})
 	w.fail(errors.Join(err, w.judge.checkEnd(app.tables)))
 }
 

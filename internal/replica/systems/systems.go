@@ -21,6 +21,7 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/audits"
 	"github.com/mqbridge/mqb/internal/replica/mysqlpg"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 	mongocapture "github.com/mqbridge/mqb/internal/replica/source/mongosource"
@@ -209,7 +210,7 @@ func (c Config) openOpposite(name string) (*replica.Sync, error) {
 }
 
 // runAuditor opens the sync a second time, so that the audit has its own connections.
-func (c Config) runAuditor(ctx context.Context, audit *replica.Audit) {
+func (c Config) runAuditor(ctx context.Context, audit *audits.Handle) {
 	sync, err := Open(c)
 	if err != nil {
 		c.Log.Error("the audit can't start", "error", err)

@@ -12,6 +12,8 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/audits"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/rows/colconv"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
@@ -37,7 +39,7 @@ type Auditor struct {
 }
 
 // Run audits until ctx ends. It logs its errors, and tries again.
-func (a Auditor) Run(ctx context.Context, audit *replica.Audit) {
+func (a Auditor) Run(ctx context.Context, audit *audits.Handle) {
 	ctx = relay.WithThrottle(ctx, relay.NewThrottle(cmp.Or(a.Sync.MaxRate, auditRate)))
 	for audit.AwaitMigrations(ctx) == nil {
 		began := time.Now()
@@ -60,7 +62,7 @@ func (a Auditor) findDue(ctx context.Context) ([]db.Placement, error) {
 	status, err := a.Sync.Status(ctx)
 	triedAt := map[db.Name]time.Time{}
 	for _, table := range status.Tables {
-		if last := cmp.Or(table.Audit, &replica.AuditResult{}); table.IsFollowed() && a.isDue(last) {
+		if last := cmp.Or(table.Audit, &state.AuditResult{}); table.IsFollowed() && a.isDue(last) {
 			triedAt[table.Name] = last.TriedAt
 		}
 	}
@@ -82,7 +84,7 @@ func (a Auditor) findDue(ctx context.Context) ([]db.Placement, error) {
 }
 
 // isDue also holds for a time in the future, so that the clock of an earlier owner can't suspend the audits.
-func (a Auditor) isDue(last *replica.AuditResult) bool {
+func (a Auditor) isDue(last *state.AuditResult) bool {
 	pause := a.Every
 	if last.Failures > 0 {
 		pause = min(pause, firstRetry<<min(last.Failures-1, 20))
@@ -92,13 +94,13 @@ func (a Auditor) isDue(last *replica.AuditResult) bool {
 	return age >= pause || age < 0
 }
 
-func (a Auditor) auditTable(ctx context.Context, audit *replica.Audit, table db.Placement) error {
+func (a Auditor) auditTable(ctx context.Context, audit *audits.Handle, table db.Placement) error {
 	report, failure := a.compare(ctx, audit, table)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
-	result, err := audit.Store(ctx, table.Name, func(result *replica.AuditResult) {
+	result, err := audit.Store(ctx, table.Name, func(result *state.AuditResult) {
 		recordAudit(result, report, failure)
 		a.advise(result, table, report, failure)
 	})
@@ -116,7 +118,7 @@ func (a Auditor) auditTable(ctx context.Context, audit *replica.Audit, table db.
 }
 
 // advise sets the fix of a result. A repair can't bring a table or a column back.
-func (a Auditor) advise(result *replica.AuditResult, table db.Placement, report TableReport, failure error) {
+func (a Auditor) advise(result *state.AuditResult, table db.Placement, report TableReport, failure error) {
 	switch report.Name, report.From = table.Name, table.From; {
 	case result.Difference == "":
 		result.Fix = ""
@@ -128,7 +130,7 @@ func (a Auditor) advise(result *replica.AuditResult, table db.Placement, report 
 }
 
 // compare returns a shapeProblem only if it is still there when the sync has dealt with all migrations.
-func (a Auditor) compare(ctx context.Context, audit *replica.Audit, table db.Placement) (report TableReport, err error) {
+func (a Auditor) compare(ctx context.Context, audit *audits.Handle, table db.Placement) (report TableReport, err error) {
 	session, err := audit.Connect(ctx)
 	if err != nil {
 		return report, err
@@ -188,7 +190,7 @@ func (c *comparison) confirmForAlert(ctx context.Context) (err error) {
 	return cmp.Or(c.checkSourceVersion(ctx), c.checkTargetVersion(ctx))
 }
 
-func recordAudit(result *replica.AuditResult, report TableReport, failure error) {
+func recordAudit(result *state.AuditResult, report TableReport, failure error) {
 	result.TriedAt, result.Problem = time.Now().UTC().Truncate(time.Millisecond), ""
 	if result.Failures++; failure == nil {
 		result.Rows, result.Difference = report.Rows, ""

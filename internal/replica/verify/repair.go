@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/audits"
 )
 
 const (
@@ -68,7 +68,7 @@ func (v *verifier) endAlerts(ctx context.Context, tables []TableReport) error {
 			continue
 		}
 
-		if err := replica.ForgetDifference(ctx, v.session, table.Name); err != nil {
+		if err := audits.ForgetDifference(ctx, v.session, table.Name); err != nil {
 			return fmt.Errorf("note that %s is repaired: %w", table.Name, err)
 		}
 	}

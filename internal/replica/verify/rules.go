@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/mqbridge/mqb/internal/db"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 )
 
@@ -14,7 +14,7 @@ import (
 func (c *comparison) bindRules(ctx context.Context, version *db.Table) error {
 	binding, err := c.rules.Bind(ctx, version)
 	switch {
-	case errors.As(err, new(*replica.ProblemsError)):
+	case errors.As(err, new(*check.ProblemsError)):
 		return problem(err.Error())
 	case err != nil:
 		return err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/lib/wait"
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 const (
@@ -35,7 +35,7 @@ func (t *tracker) catchUp(ctx context.Context) (SyncState, error) {
 		return SyncNone, nil
 	}
 
-	position, err := replica.ReadPosition(ctx, t.session)
+	position, err := state.ReadPosition(ctx, t.session)
 	if err != nil {
 		return "", err
 	}
@@ -75,7 +75,7 @@ func (t *tracker) await(ctx context.Context, goal db.Position) (SyncState, error
 			return "", err
 		}
 
-		position, err := replica.ReadPosition(ctx, t.session)
+		position, err := state.ReadPosition(ctx, t.session)
 		if err != nil {
 			return "", err
 		}

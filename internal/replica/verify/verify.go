@@ -20,6 +20,7 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/audits"
 	"github.com/mqbridge/mqb/internal/replica/rules"
 	"github.com/mqbridge/mqb/internal/rows/colconv"
 )
@@ -64,7 +65,7 @@ type verifier struct {
 	scanner db.Session
 	tracker tracker
 	rules   *replica.StoredRules
-	audit   *replica.Audit // nil in Run
+	audit   *audits.Handle // nil in Run
 	phases  map[db.Name]replica.Phase
 	// hasCascades is replica.TableStatus.HasCascades.
 	hasCascades map[db.Name]bool

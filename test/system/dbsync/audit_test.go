@@ -21,13 +21,15 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/audits"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
 const auditAlarm = "the target differs from the source"
 
 // awaitAudit waits for a result of a table.
-func (p *pair) awaitAudit(name string, isWanted func(replica.AuditResult) bool) (result replica.AuditResult) {
+func (p *pair) awaitAudit(name string, isWanted func(state.AuditResult) bool) (result state.AuditResult) {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 3*patience)
 	defer cancel()
@@ -48,15 +50,15 @@ func (p *pair) awaitAudit(name string, isWanted func(replica.AuditResult) bool) 
 	return result
 }
 
-func equalFromNow() func(replica.AuditResult) bool {
+func equalFromNow() func(state.AuditResult) bool {
 	now := time.Now()
-	return func(result replica.AuditResult) bool { return result.EqualAt.After(now) && result.Difference == "" }
+	return func(result state.AuditResult) bool { return result.EqualAt.After(now) && result.Difference == "" }
 }
 
-func wasEqual(result replica.AuditResult) bool { return !result.EqualAt.IsZero() }
+func wasEqual(result state.AuditResult) bool { return !result.EqualAt.IsZero() }
 
-func differsBy(text string) func(replica.AuditResult) bool {
-	return func(result replica.AuditResult) bool { return result.Difference == text }
+func differsBy(text string) func(state.AuditResult) bool {
+	return func(result state.AuditResult) bool { return result.Difference == text }
 }
 
 func (p *pair) wantNoAlarm() {
@@ -73,7 +75,7 @@ func (p *pair) followWith(change func(*replica.Sync)) (stop func()) {
 	running.Go(func() {
 		err := p.with(func(s *replica.Sync) error {
 			change(s)
-			return s.Run(ctx, replica.Job{Owner: replica.Owner{ID: "changed"}})
+			return s.Run(ctx, replica.Job{Owner: state.Owner{ID: "changed"}})
 		})
 		if ctx.Err() == nil {
 			p.t.Error("sync:", err)
@@ -108,7 +110,7 @@ func onAuditedRow(onRow func(context.Context) error) func(*replica.Sync) {
 	return func(s *replica.Sync) {
 		target, auditor := &scannedTarget{s.Target, onRow}, s.Auditor
 		s.Target = target
-		s.Auditor = func(ctx context.Context, audit *replica.Audit) { auditor(context.WithValue(ctx, target, true), audit) }
+		s.Auditor = func(ctx context.Context, audit *audits.Handle) { auditor(context.WithValue(ctx, target, true), audit) }
 	}
 }
 
@@ -278,9 +280,9 @@ func TestTheAuditOfAnEarlierTermStoresNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	_ = p.with(func(s *replica.Sync) error {
-		s.Auditor = func(_ context.Context, audit *replica.Audit) {
+		s.Auditor = func(_ context.Context, audit *audits.Handle) {
 			defer cancel()
-			_, err = audit.Store(ctx, db.Name{Schema: "public", Table: "a"}, func(*replica.AuditResult) {
+			_, err = audit.Store(ctx, db.Name{Schema: "public", Table: "a"}, func(*state.AuditResult) {
 				p.inTarget("UPDATE __mqb_sync SET value = '99' WHERE item = ''")
 			})
 		}

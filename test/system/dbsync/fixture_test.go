@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -66,7 +67,7 @@ func newPair(t *testing.T, sourceURL, targetURL string) *pair {
 
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
-		if err := p.with(func(s *replica.Sync) error { return s.End(ctx, false) }); err != nil && !errors.Is(err, replica.ErrNoSync) {
+		if err := p.with(func(s *replica.Sync) error { return s.End(ctx, false) }); err != nil && !errors.Is(err, state.ErrNoSync) {
 			t.Log("end the sync:", err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -33,7 +34,7 @@ func TestAnApplicationRunsOnAMaskedCopy(t *testing.T) {
 	m.setRules("")
 	writes := 0
 	m.require(m.with(func(s *replica.Sync) error {
-		_, err := s.Finish(t.Context(), replica.Finishing{
+		_, err := s.Finisher().Finish(t.Context(), finish.Options{
 			Drain: func(ctx context.Context) (int64, error) {
 				err := m.run(ctx, replica.Job{Drains: true})
 				writes++
@@ -63,7 +64,7 @@ func TestAQuietMaskedCopyIsFinishedOnlyIfItIsEqual(t *testing.T) {
 	p.drain()
 
 	wantErrorWith(t, p.with(func(s *replica.Sync) error {
-		_, err := s.Finish(t.Context(), replica.Finishing{
+		_, err := s.Finisher().Finish(t.Context(), finish.Options{
 			Drain:  func(context.Context) (int64, error) { return 0, p.tryDrain() },
 			Verify: func(context.Context) error { return errors.New("rows differ") },
 			OnStep: func(string) {},

@@ -16,6 +16,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 )
 
 func (p *mongoPair) commandInTarget(commands ...string) {
@@ -36,7 +37,7 @@ func (p *mongoPair) finishAsPredicted() []string {
 	p.check(nil, err)
 
 	line := func(mismatch db.Mismatch) string { return mismatch.Object + " " + mismatch.What }
-	got, want := lists.Map(remaining, line), lists.Map(replica.Unplanned(predicted), line)
+	got, want := lists.Map(remaining, line), lists.Map(finish.Unplanned(predicted), line)
 	if !slices.Equal(got, want) {
 		p.t.Errorf("these remain:\n%q\nbut these were predicted:\n%q", got, want)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -280,7 +281,7 @@ func TestCascadesFromAHiddenParentNeedAGrant(t *testing.T) {
 	p.change(strings.ReplaceAll(`CREATE TABLE @ (id int PRIMARY KEY); CREATE TABLE child (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES @ (id) ON DELETE CASCADE);
 		INSERT INTO @ VALUES (1), (2); INSERT INTO child VALUES (1), (2)`, "@", parent))
 
-	refusal, ok := errors.AsType[*replica.ProblemsError](p.tryDrain())
+	refusal, ok := errors.AsType[*check.ProblemsError](p.tryDrain())
 	if !ok {
 		t.Fatal("the sync doesn't know whether the parent has cascades itself, and isn't refused")
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -148,7 +150,7 @@ func finishSixtyTables(b *testing.B, server *harness.MySQLAccess) {
 	defer s.Close()
 
 	drain := func(ctx context.Context) (int64, error) {
-		return 0, s.Run(ctx, replica.Job{Owner: replica.Owner{ID: time.Now().String()}, Drains: true})
+		return 0, s.Run(ctx, replica.Job{Owner: state.Owner{ID: time.Now().String()}, Drains: true})
 	}
 	if _, err := drain(b.Context()); err != nil {
 		b.Fatal(err)
@@ -156,7 +158,7 @@ func finishSixtyTables(b *testing.B, server *harness.MySQLAccess) {
 
 	before := storageIDs(b, target)
 	b.StartTimer()
-	_, err = s.Finish(b.Context(), replica.Finishing{Drain: drain, Verify: func(context.Context) error { return nil }, OnStep: func(string) {}, NeedsEqualSchemas: true})
+	_, err = s.Finisher().Finish(b.Context(), finish.Options{Drain: drain, Verify: func(context.Context) error { return nil }, OnStep: func(string) {}, NeedsEqualSchemas: true})
 	if b.StopTimer(); err != nil {
 		b.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -94,7 +95,7 @@ func (m *mysqlMove) tryFinish(stopsAt func(statement string) bool) (mismatches [
 	defer cancel()
 
 	err = m.with(func(s *replica.Sync) (err error) {
-		mismatches, err = s.Finish(ctx, replica.Finishing{
+		mismatches, err = s.Finisher().Finish(ctx, finish.Options{
 			Drain:  func(context.Context) (int64, error) { return 0, m.tryDrain() },
 			Verify: func(context.Context) error { (&verifiedPair{pair: m.pair}).wantClean(); return nil },
 			OnStep: func(statement string) {
@@ -120,7 +121,7 @@ func (m *mysqlMove) compare() (mismatches []db.Mismatch) {
 func (m *mysqlMove) finishLeaving(want ...string) {
 	m.t.Helper()
 	m.drain()
-	m.wantMismatches(replica.Unplanned(m.compare()), want...)
+	m.wantMismatches(finish.Unplanned(m.compare()), want...)
 
 	remaining, err := m.tryFinish(func(string) bool { return false })
 	if err != nil {

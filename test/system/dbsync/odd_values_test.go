@@ -16,6 +16,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -43,7 +44,7 @@ func (p *pair) finishUnverified(onStep func(string)) ([]db.Mismatch, error) {
 
 func (p *pair) finishUntil(ctx context.Context, onStep func(string)) (remaining []db.Mismatch, err error) {
 	err = p.with(func(s *replica.Sync) error {
-		remaining, err = s.Finish(ctx, replica.Finishing{
+		remaining, err = s.Finisher().Finish(ctx, finish.Options{
 			Drain:  func(context.Context) (int64, error) { return 0, p.tryDrain() },
 			Verify: func(context.Context) error { return nil },
 			OnStep: onStep,

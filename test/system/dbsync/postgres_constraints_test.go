@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 )
 
 // newConstrainedPair returns a sync by an ordinary role, which can't switch the target's foreign keys off.
@@ -47,7 +47,7 @@ func TestPostgresCascadeIntoATableWithoutAKeyIsRefused(t *testing.T) {
 		CREATE TABLE notes (parent int CONSTRAINT cascading REFERENCES parent ON UPDATE CASCADE); ALTER TABLE notes REPLICA IDENTITY FULL`,
 		"INSERT INTO parent VALUES (1); INSERT INTO notes VALUES (1)")
 
-	refused, ok := errors.AsType[*replica.ProblemsError](p.tryDrain())
+	refused, ok := errors.AsType[*check.ProblemsError](p.tryDrain())
 	if !ok {
 		t.Fatal("the sync was not refused")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/test/pgschema"
 )
 
@@ -28,7 +29,7 @@ func (p *pair) finishAsPredicted(lateChange string) []string {
 			return err
 		}
 
-		remaining, err = s.Finish(p.t.Context(), replica.Finishing{
+		remaining, err = s.Finisher().Finish(p.t.Context(), finish.Options{
 			Drain:  func(ctx context.Context) (int64, error) { return 0, p.run(ctx, replica.Job{Drains: true}) },
 			Verify: func(context.Context) error { p.inSource(lateChange); return nil },
 			OnStep: func(statement string) { p.t.Log(statement) },
@@ -48,7 +49,7 @@ func (p *pair) finishAsPredicted(lateChange string) []string {
 		return lines
 	}
 
-	wantSameLines(p.t, summarize(remaining), summarize(replica.Unplanned(predicted))...)
+	wantSameLines(p.t, summarize(remaining), summarize(finish.Unplanned(predicted))...)
 	return summarize(remaining)
 }
 

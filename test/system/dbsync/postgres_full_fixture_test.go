@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -77,7 +78,7 @@ func (m *fullMove) tryFinish(isLast func(statement string) bool) error {
 		}
 	}
 	return m.with(func(s *replica.Sync) error {
-		_, err := s.Finish(ctx, replica.Finishing{
+		_, err := s.Finisher().Finish(ctx, finish.Options{
 			Drain:  func(ctx context.Context) (int64, error) { return 0, m.run(ctx, replica.Job{Drains: true}) },
 			Verify: func(ctx context.Context) error { onStep(""); return ctx.Err() },
 			OnStep: onStep, NeedsEqualSchemas: true,
@@ -88,7 +89,7 @@ func (m *fullMove) tryFinish(isLast func(statement string) bool) error {
 
 func (m *fullMove) require(err error) {
 	m.t.Helper()
-	if failure, ok := errors.AsType[*replica.SchemaError](err); ok {
+	if failure, ok := errors.AsType[*finish.SchemaError](err); ok {
 		m.t.Fatalf("the schemas differ: %+v", failure.Mismatches)
 	} else if err != nil {
 		m.t.Fatalf("%v, after %.500q", err, strings.Join(m.steps[max(0, len(m.steps)-1):], "\n"))

@@ -7,14 +7,14 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 )
 
 // wantListed expects a handover that is refused before its first step.
 func (m *fullMove) wantListed(parts ...string) {
 	m.t.Helper()
 	err := m.tryFinish(afterEarlySteps)
-	failure, ok := errors.AsType[*replica.SchemaError](err)
+	failure, ok := errors.AsType[*finish.SchemaError](err)
 	if !ok {
 		m.t.Fatalf("got %v after %q, want a list of differences", err, m.steps)
 	}

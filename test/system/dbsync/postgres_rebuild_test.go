@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -76,7 +77,7 @@ func TestPostgresUsersTablesStopOnceWithStatementsThatWork(t *testing.T) {
 		"ALTER TABLE doc RENAME at TO seen", "ALTER TABLE vote DROP id CASCADE, ADD b serial, ADD PRIMARY KEY (a, b)")
 
 	first, err := p.tryDrain(), p.tryDrain()
-	stop, ok := errors.AsType[*replica.ProblemsError](err)
+	stop, ok := errors.AsType[*check.ProblemsError](err)
 	if !ok || len(stop.Problems) != 2 || first.Error() != err.Error() {
 		t.Fatalf("the runs ended with %v\nand %v", first, err)
 	}

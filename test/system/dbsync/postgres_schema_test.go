@@ -10,6 +10,8 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -213,9 +215,9 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 	p.inSource("CREATE INDEX late ON s.orders (at)")
 
 	onStep := func(string) {}
-	finish := func(duringVerify string) error {
+	tryFinish := func(duringVerify string) error {
 		return p.with(func(s *replica.Sync) error {
-			_, err := s.Finish(t.Context(), replica.Finishing{
+			_, err := s.Finisher().Finish(t.Context(), finish.Options{
 				Drain: func(ctx context.Context) (rows int64, err error) {
 					err = p.run(ctx, replica.Job{Drains: true, OnCommit: func(n int64, _ db.Position) { rows += n }})
 					return rows, err
@@ -226,7 +228,7 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 			return err
 		})
 	}
-	if err := finish("INSERT INTO s.users (mail) VALUES ('c'); INSERT INTO s.orders (users) VALUES (102)"); !errors.Is(err, replica.ErrStillWritten) {
+	if err := tryFinish("INSERT INTO s.users (mail) VALUES ('c'); INSERT INTO s.orders (users) VALUES (102)"); !errors.Is(err, finish.ErrStillWritten) {
 		t.Fatalf("a source that is still written got %v", err)
 	}
 
@@ -235,16 +237,16 @@ func TestPostgresFinishMakesTheTargetADatabaseOfItsOwn(t *testing.T) {
 			p.inSource("UPDATE s.users SET mail = mail")
 		}
 	}
-	if err := finish("SELECT"); !errors.Is(err, replica.ErrStillWritten) {
+	if err := tryFinish("SELECT"); !errors.Is(err, finish.ErrStillWritten) {
 		t.Fatalf("a source that is written during the final steps got %v", err)
 	}
 
 	onStep = func(string) {}
-	if err := finish("SELECT"); err != nil {
+	if err := tryFinish("SELECT"); err != nil {
 		t.Fatal(err)
 	}
 
-	if err := p.tryDrain(); !errors.Is(err, replica.ErrFinished) {
+	if err := p.tryDrain(); !errors.Is(err, state.ErrFinished) {
 		t.Errorf("a run after the finish got %v", err)
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -295,7 +296,7 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	p.inSource("INSERT INTO log VALUES (1)")
 	frozen, thaw, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	go func() {
-		done <- runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 1}, Gate: func() error {
+		done <- runAs(replica.Job{Owner: state.Owner{ID: "route", Epoch: 1}, Gate: func() error {
 			if harness.PostgresValue[bool](t, p.TargetURL, "SELECT EXISTS (SELECT FROM pg_locks WHERE relation = 'log'::regclass AND mode = 'RowExclusiveLock' AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))") {
 				close(frozen)
 				<-thaw
@@ -306,7 +307,7 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	}()
 
 	<-frozen
-	if err := runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 2}}); err != nil {
+	if err := runAs(replica.Job{Owner: state.Owner{ID: "route", Epoch: 2}}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -315,11 +316,11 @@ func TestPostgresAnOldRunIsFenced(t *testing.T) {
 	}
 
 	p.wantInTarget("SELECT count(*) FROM log", "1")
-	if err := runAs(replica.Job{Owner: replica.Owner{ID: "route", Epoch: 1}}); !errors.Is(err, checkpoint.ErrFenced) {
+	if err := runAs(replica.Job{Owner: state.Owner{ID: "route", Epoch: 1}}); !errors.Is(err, checkpoint.ErrFenced) {
 		t.Errorf("a lower epoch got %v", err)
 	}
 
-	if err := runAs(replica.Job{Owner: replica.Owner{ID: "command"}, Yields: true}); !errors.Is(err, replica.ErrTakenOver) {
+	if err := runAs(replica.Job{Owner: state.Owner{ID: "command"}, Yields: true}); !errors.Is(err, state.ErrTakenOver) {
 		t.Errorf("a displaced command got %v", err)
 	}
 }

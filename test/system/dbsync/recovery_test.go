@@ -10,6 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -120,7 +121,7 @@ func TestResetOfARouteCopiesAllTablesWithANewSlot(t *testing.T) {
 	t.Parallel()
 	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	drainAs := func(epoch uint64, series string) {
-		job := replica.Job{Owner: replica.Owner{ID: "route", Epoch: epoch, Series: series}, Drains: true}
+		job := replica.Job{Owner: state.Owner{ID: "route", Epoch: epoch, Series: series}, Drains: true}
 		if err := p.with(func(s *replica.Sync) error { return s.Run(t.Context(), job) }); err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/internal/replica/rules"
+	"github.com/mqbridge/mqb/internal/replica/switchover"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -78,8 +80,8 @@ func TestRulesOutlastRenamesAndForgottenFlags(t *testing.T) {
 	p.wantInTarget("SELECT array_agg(n ORDER BY n) FROM orders WHERE n < 7", "{1,3,4,6}")
 	p.wantCopiesAgain(0)
 
-	wantErrorWith(t, p.with(func(s *replica.Sync) error { _, err := s.Finish(t.Context(), replica.Finishing{}); return err }), "can't be finished")
-	wantErrorWith(t, p.with(func(s *replica.Sync) error { return s.Switch(t.Context(), replica.Switching{}) }), "can't be switched")
+	wantErrorWith(t, p.with(func(s *replica.Sync) error { _, err := s.Finisher().Finish(t.Context(), finish.Options{}); return err }), "can't be finished")
+	wantErrorWith(t, p.with(func(s *replica.Sync) error { return s.Switcher().Switch(t.Context(), switchover.Options{}) }), "can't be switched")
 
 	p.Rules.Key = ""
 	wantErrorWith(t, p.tryDrain(), rules.KeyVariable)

@@ -11,6 +11,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -116,7 +117,7 @@ func (p *pair) wantWritesRefused(reason string) {
 	checked := p.with(func(s *replica.Sync) error {
 		problems, err := s.Check(p.t.Context())
 		if err == nil && len(problems) > 0 && !problems[0].IsWarning {
-			return &replica.ProblemsError{Problems: problems}
+			return &check.ProblemsError{Problems: problems}
 		}
 
 		return err

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -38,7 +38,7 @@ func TestSidesOfMySQLAreToldApartByTheirTransactions(t *testing.T) {
 	harness.MariaDBExec(t, admin, "REVOKE REPLICATION CLIENT ON *.* FROM "+account.User.Username())
 	back := namedPair(t, "back", b, a)
 	back.wantWritesRefused("GRANT REPLICATION CLIENT")
-	problems, _ := errors.AsType[*replica.ProblemsError](back.tryDrain())
+	problems, _ := errors.AsType[*check.ProblemsError](back.tryDrain())
 	harness.MariaDBExec(t, admin, strings.Split(problems.Problems[0].Fix, ";")[0])
 	back.wantWritesRefused("is a replica of the target")
 	namedPair(t, "forth", a, b).wantWritesRefused("is a replica of the source")

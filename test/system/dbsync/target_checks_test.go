@@ -14,6 +14,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -42,7 +43,7 @@ func (p *pair) wantCheckToFind(texts ...string) (problems []db.Problem) {
 func (p *pair) wantRunToStopFor(texts ...string) []db.Problem {
 	p.t.Helper()
 	err := p.tryDrain()
-	stop, ok := errors.AsType[*replica.ProblemsError](err)
+	stop, ok := errors.AsType[*check.ProblemsError](err)
 	if !ok {
 		p.t.Fatalf("the run ended with %v, want %q", err, texts)
 	}

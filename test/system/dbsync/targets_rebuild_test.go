@@ -11,7 +11,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/bson"
 	"go.mongodb.org/mongo-driver/v2/mongo"
 
-	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
 	"github.com/mqbridge/mqb/test/harness"
 )
 
@@ -31,7 +31,7 @@ const (
 func (p *pair) drainAfterFixes(run func(statements string)) {
 	p.t.Helper()
 	err := p.tryDrain()
-	stop, ok := errors.AsType[*replica.ProblemsError](err)
+	stop, ok := errors.AsType[*check.ProblemsError](err)
 	if !ok {
 		p.t.Fatalf("the sync returned %v, want a stop with statements", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lib/lists"
 	"github.com/mqbridge/mqb/internal/lib/logging"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/test/harness"
 )
@@ -61,7 +62,7 @@ func (p translatedPair) changeRights(statement string) {
 
 func (p translatedPair) tryMove(ctx context.Context, onStep func(string)) (left []db.Mismatch, err error) {
 	err = p.with(func(s *replica.Sync) error {
-		left, err = s.Finish(ctx, replica.Finishing{
+		left, err = s.Finisher().Finish(ctx, finish.Options{
 			Drain: func(context.Context) (int64, error) { return 0, nil }, Verify: func(context.Context) error { return nil }, OnStep: onStep,
 		})
 		return err
@@ -77,7 +78,7 @@ func (p translatedPair) move(differing ...string) {
 
 	err := p.with(func(s *replica.Sync) error {
 		foreseen, compareErr := s.Schema().CompareSchemas(p.t.Context())
-		p.wantDiffering(replica.Unplanned(foreseen), differing)
+		p.wantDiffering(finish.Unplanned(foreseen), differing)
 
 		left, finishErr := p.tryMove(p.t.Context(), func(string) {})
 		p.wantDiffering(left, differing)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // writeAudits writes what --verify-every has found, or nothing if no table was audited.
@@ -36,7 +37,7 @@ func writeAudits(w io.Writer, tables []replica.TableStatus) {
 	}
 }
 
-func auditCells(audit *replica.AuditResult) []string {
+func auditCells(audit *state.AuditResult) []string {
 	var rows, equal string
 	if audit.Rows >= 0 {
 		rows = strconv.FormatInt(audit.Rows, 10)

@@ -41,7 +41,7 @@ func (o *syncOptions) checkAhead(ctx context.Context, c *cli.App, sync *replica.
 	_, err = sync.Schema().IsPrepared(ctx)
 	problems = append(problems, db.MissingPrograms(err)...)
 
-	later, err := sync.CheckSwitch(ctx)
+	later, err := sync.Switcher().Check(ctx)
 	problems = append(problems, newWarnings(problems, "sync switch would be refused: ", later.OfSwitch)...)
 	ofReverse := newWarnings(problems, "sync switch --reverse would be refused: ", later.OfReverse)
 	refusal := refuseFor(writeProblems(c.Err, slices.Concat(problems, ofReverse)))

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
@@ -35,7 +36,7 @@ no process of the sync is left.`,
 					drop = forgetSync
 				}
 
-				if err := drop(cmd.Context(), inner, sync); !purges || err != nil && !errors.Is(err, replica.ErrNoSync) {
+				if err := drop(cmd.Context(), inner, sync); !purges || err != nil && !errors.Is(err, state.ErrNoSync) {
 					return err
 				}
 
@@ -66,7 +67,7 @@ func dropSync(ctx context.Context, c *cli.App, sync *replica.Sync) error {
 		fmt.Fprintln(c.Err, "the sync is removed; the target keeps its tables")
 	}
 
-	if err == nil || errors.Is(err, replica.ErrNoSync) {
+	if err == nil || errors.Is(err, state.ErrNoSync) {
 		writeUnreadSlots(c.Err, findUnreadSlots(ctx, sync))
 	}
 

@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api"
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/internal/text/wording"
@@ -44,7 +45,7 @@ Run --check first, while the applications still use SOURCE.`,
 					return checkSchemas(cmd.Context(), inner, sync)
 				}
 
-				with := replica.Finishing{OnStep: printSteps(inner, o.isVerbose)}
+				with := finish.Options{OnStep: printSteps(inner, o.isVerbose)}
 				with.NeedsEqualSchemas = sync.Choices.IsFull() && systems.IsWithinSystem(o.SourceURL, o.TargetURL) && !acceptsDifferences
 				return finishSync(cmd.Context(), inner, sync, verify.Options{Values: o.Values}, with)
 			})
@@ -72,11 +73,11 @@ func printFinishingSteps(ctx context.Context, c *cli.App, sync *replica.Sync) er
 	})
 }
 
-func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options verify.Options, with replica.Finishing) error {
+func finishSync(ctx context.Context, c *cli.App, sync *replica.Sync, options verify.Options, with finish.Options) error {
 	with.Drain = func(ctx context.Context) (int64, error) { return followSource(ctx, c, sync, true) }
 	with.Verify = func(ctx context.Context) error { return runVerify(ctx, c, sync, options) }
 	with.IsDifference = func(err error) bool { return errors.As(err, new(*api.Error)) }
-	mismatches, err := sync.Finish(ctx, with)
+	mismatches, err := sync.Finisher().Finish(ctx, with)
 	if err != nil {
 		return explainSchemaError(c, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/state"
 )
 
 // syncStatus is what sync status prints.
@@ -50,14 +51,14 @@ func printStatus(ctx context.Context, c *cli.App, sync *replica.Sync) (err error
 
 	if status.Slot == "" {
 		writeUnreadSlots(cli.SafeWriter{Writer: c.Err}, findUnreadSlots(ctx, sync))
-		return &api.Error{Message: replica.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs, their order, and --name"}
+		return &api.Error{Message: state.ErrNoSync.Error() + ": " + sync.Name, Code: api.CodeNotFound, Hint: "check both URLs, their order, and --name"}
 	}
 
 	if status.Health, err = sync.Health(ctx); err != nil {
 		return err
 	}
 
-	if status.Fences, err = sync.Fences(ctx); err != nil {
+	if status.Fences, err = sync.Fences().Warnings(ctx); err != nil {
 		return err
 	}
 
@@ -87,7 +88,7 @@ func (s syncStatus) write(w io.Writer) {
 	defer writeProblems(cli.SafeWriter{Writer: w}, s.Fences)
 
 	if s.IsFinished {
-		fmt.Fprintln(w, replica.ErrFinished)
+		fmt.Fprintln(w, state.ErrFinished)
 		return
 	}
 

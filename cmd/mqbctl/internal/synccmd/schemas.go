@@ -11,6 +11,7 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/finish"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
@@ -31,7 +32,7 @@ func checkSchemas(ctx context.Context, c *cli.App, sync *replica.Sync) error {
 		return err
 	}
 
-	remaining := replica.Unplanned(all)
+	remaining := finish.Unplanned(all)
 	report := schemaReport{Differences: append([]db.Mismatch{}, remaining...), Planned: len(all) - len(remaining)}
 	err = c.Print(report, func(w io.Writer) {
 		writeMismatches(w, remaining)
@@ -67,7 +68,7 @@ func writeMismatches(w io.Writer, mismatches []db.Mismatch) {
 
 // explainSchemaError prints the differences of an error, if it has any, and returns the error for the last line.
 func explainSchemaError(c *cli.App, err error) error {
-	stop, ok := errors.AsType[*replica.SchemaError](err)
+	stop, ok := errors.AsType[*finish.SchemaError](err)
 	if !ok {
 		return explainSyncError(c, err)
 	}

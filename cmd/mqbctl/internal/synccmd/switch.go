@@ -13,6 +13,8 @@ import (
 	"github.com/mqbridge/mqb/cmd/mqbctl/internal/cli"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/switchover"
 	"github.com/mqbridge/mqb/internal/replica/systems"
 	"github.com/mqbridge/mqb/internal/replica/verify"
 	"github.com/mqbridge/mqb/internal/text/wording"
@@ -22,7 +24,7 @@ const defaultMaxPause = 10 * time.Second
 
 func syncSwitchCommand(c *cli.App) *cobra.Command {
 	o := syncOptions{inheritsScope: true}
-	var with replica.Switching
+	var with switchover.Options
 	var acceptsDifferences bool
 	cmd := &cobra.Command{
 		Use:   "switch SOURCE TARGET",
@@ -63,19 +65,19 @@ mqbctl sync switch TARGET SOURCE goes back.`,
 	return cmd
 }
 
-func switchSync(ctx context.Context, c *cli.App, sync *replica.Sync, config systems.Config, with replica.Switching) error {
+func switchSync(ctx context.Context, c *cli.App, sync *replica.Sync, config systems.Config, with switchover.Options) error {
 	var readyErr error
 	with.Drain = func(ctx context.Context) (int64, error) { return followSource(ctx, c, sync, true) }
 	with.Verify = func(ctx context.Context) error { return verifyAside(ctx, *c, config) }
 	with.OnPhase = func(text string) { fmt.Fprintln(c.Err, text) }
-	with.OnReady = func(result replica.Switched) {
+	with.OnReady = func(result switchover.Result) {
 		readyErr = printSwitched(c, result)
 		if with.Reverses && result.Reverse == "" {
 			readyErr = &api.Error{Message: "the switch is done, but without a way back", Code: api.CodeFailed, Hint: "--reverse can't be added afterwards"}
 		}
 	}
 
-	if err := sync.Switch(ctx, with); err != nil {
+	if err := sync.Switcher().Switch(ctx, with); err != nil {
 		return explainSwitchError(ctx, c, err)
 	}
 
@@ -102,7 +104,7 @@ type switchSummary struct {
 	Reverse      string        `json:"reverse,omitempty"`
 }
 
-func printSwitched(c *cli.App, result replica.Switched) error {
+func printSwitched(c *cli.App, result switchover.Result) error {
 	summary := switchSummary{IsReady: true, PauseSeconds: result.Pause.Round(time.Millisecond).Seconds(), Differences: result.Mismatches, Reverse: result.Reverse}
 	return c.Print(summary, func(w io.Writer) {
 		line := "the target is ready"
@@ -124,7 +126,7 @@ func printSwitched(c *cli.App, result replica.Switched) error {
 
 // explainSwitchError prints the details of an error, and returns the error for the last line.
 func explainSwitchError(ctx context.Context, c *cli.App, err error) error {
-	if failed, ok := errors.AsType[*replica.SwitchError](err); ok {
+	if failed, ok := errors.AsType[*switchover.Error](err); ok {
 		defer fmt.Fprintln(cli.SafeWriter{Writer: c.Err}, failed.Outcome)
 		err = failed.Err
 	}
@@ -133,7 +135,7 @@ func explainSwitchError(ctx context.Context, c *cli.App, err error) error {
 		return &api.Error{Message: "the switch was interrupted", Code: api.CodeFailed}
 	}
 
-	if stop, ok := errors.AsType[*replica.ProblemsError](err); ok {
+	if stop, ok := errors.AsType[*check.ProblemsError](err); ok {
 		grave := writeProblems(cli.SafeWriter{Writer: c.Err}, stop.Problems)
 		return &api.Error{Message: "the switch was refused for " + wording.Count(grave, "problem"), Code: api.CodeRefused, Hint: "apply each fix above, and run the same command again"}
 	}

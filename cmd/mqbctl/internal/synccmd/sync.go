@@ -23,6 +23,8 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/cause"
 	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/internal/replica"
+	"github.com/mqbridge/mqb/internal/replica/check"
+	"github.com/mqbridge/mqb/internal/replica/state"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
@@ -158,7 +160,7 @@ const loginPatience = 10 * time.Minute
 // that were copied or changed.
 func followSource(ctx context.Context, c *cli.App, sync *replica.Sync, drains bool) (int64, error) {
 	var rows atomic.Int64
-	job := replica.Job{Owner: replica.Owner{ID: rand.Text()}, Drains: drains, IsChecked: true}
+	job := replica.Job{Owner: state.Owner{ID: rand.Text()}, Drains: drains, IsChecked: true}
 	hasClaimed := false
 	job.OnClaim = func() { hasClaimed = true }
 	job.OnCommit = func(committed int64, _ db.Position) { rows.Add(committed) }
@@ -194,12 +196,12 @@ func mayPass(err error) bool {
 
 // explainSyncError prints the problems of an error, if it has any, and returns the error for the last line.
 func explainSyncError(c *cli.App, err error) error {
-	if stop, ok := errors.AsType[*replica.ProblemsError](err); ok {
+	if stop, ok := errors.AsType[*check.ProblemsError](err); ok {
 		grave := writeProblems(c.Err, stop.Problems)
 		return &api.Error{Message: "the sync has stopped for " + wording.Count(grave, "problem"), Code: api.AsError(err).Code, Hint: "apply each fix above, and run the same command again"}
 	}
 
-	if errors.Is(err, replica.ErrTakenOver) || errors.Is(err, replica.ErrFinished) {
+	if errors.Is(err, state.ErrTakenOver) || errors.Is(err, state.ErrFinished) {
 		return &api.Error{Message: err.Error(), Code: api.CodeRefused}
 	}
 
