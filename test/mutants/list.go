@@ -409,7 +409,7 @@ var mutants = []mutant{
 	{"move: the pause notices a changed catalog", "internal/db/postgres/schema/listing.go",
 		`known != nil && known.stamp == found.stamp`, `known != nil && (known.stamp == found.stamp || len(known.objects) > 0)`,
 		"internal/db/postgres/schema", "TestSchemasDifferExactlyIfTheirDumpsDo"},
-	{"move: a table without a key publishes only inserts itself", "internal/db/postgres/capture/capture.go",
+	{"move: a table without a key publishes only inserts itself", "internal/replica/source/pgsource/capture.go",
 		`stored.LogsUpdates && !stored.PublishesLeaves`, `stored.LogsUpdates`,
 		"test/system/dbsync", "TestAPartitionedTableWithoutAKeyMoves/18"},
 	{"move: only what mqb has made is dropped", "internal/db/postgres/restore/origins.go",

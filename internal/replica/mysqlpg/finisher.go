@@ -19,6 +19,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/replica/source/mysqlsource"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
 
@@ -31,13 +32,13 @@ type targetSession interface {
 }
 
 type finisher struct {
-	source  capture.Lender
+	source  mysqlsource.Lender
 	options db.Options
 }
 
 // NewFinisher takes a source of MySQL. Its methods take sessions of PostgreSQL.
 func NewFinisher(source db.Source, options db.Options) db.Finisher {
-	return finisher{source: source.(capture.Lender), options: options}
+	return finisher{source: source.(mysqlsource.Lender), options: options}
 }
 
 func (f finisher) FinishingSteps(ctx context.Context, target db.Session, handover db.Handover) ([]db.Step, error) {

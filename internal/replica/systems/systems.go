@@ -16,15 +16,15 @@ import (
 	"time"
 
 	"github.com/mqbridge/mqb/internal/db"
-	mysqlcapture "github.com/mqbridge/mqb/internal/db/mysql/capture"
-	pgcapture "github.com/mqbridge/mqb/internal/db/postgres/capture"
 	"github.com/mqbridge/mqb/internal/failure/fault"
 	"github.com/mqbridge/mqb/internal/failure/remedy"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/internal/replica/audits"
 	"github.com/mqbridge/mqb/internal/replica/mysqlpg"
 	"github.com/mqbridge/mqb/internal/replica/rules"
-	mongocapture "github.com/mqbridge/mqb/internal/replica/source/mongosource"
+	"github.com/mqbridge/mqb/internal/replica/source/mongosource"
+	"github.com/mqbridge/mqb/internal/replica/source/mysqlsource"
+	"github.com/mqbridge/mqb/internal/replica/source/pgsource"
 	"github.com/mqbridge/mqb/internal/replica/target/clickhousetarget"
 	"github.com/mqbridge/mqb/internal/replica/target/mongotarget"
 	"github.com/mqbridge/mqb/internal/replica/target/mysqltarget"
@@ -45,11 +45,11 @@ type System struct {
 }
 
 var all = []System{
-	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: pgcapture.NewSource, NewTarget: pgtarget.New},
-	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlcapture.NewSource, NewTarget: mysqltarget.New},
+	{Name: message.SystemPostgres, Schemes: []string{"postgres", "postgresql"}, NewSource: pgsource.NewSource, NewTarget: pgtarget.New},
+	{Name: message.SystemMySQL, Schemes: []string{"mysql", "mariadb"}, NewSource: mysqlsource.NewSource, NewTarget: mysqltarget.New},
 	{Name: message.SystemSQLite, Schemes: []string{"sqlite"}, NewTarget: sqlitetarget.New},
 	{Name: message.SystemClickHouse, Schemes: []string{"clickhouse", "clickhouses"}, NewTarget: clickhousetarget.New},
-	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongocapture.NewSource, NewTarget: mongotarget.New},
+	{Name: message.SystemMongoDB, Schemes: []string{"mongodb", "mongodb+srv"}, NewSource: mongosource.NewSource, NewTarget: mongotarget.New},
 }
 
 // FindSource returns the system of a source's URL.

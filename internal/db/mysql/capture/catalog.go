@@ -7,6 +7,7 @@ import (
 
 	gomysql "github.com/go-mysql-org/go-mysql/mysql"
 
+	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/lib/lists"
@@ -17,7 +18,7 @@ import (
 type Listed struct {
 	binlog.Name
 	Kind, Engine  string
-	isPartitioned bool
+	IsPartitioned bool
 }
 
 // HasRows reports whether it is a table, with or without system versioning.
@@ -43,7 +44,7 @@ func (s *Server) List(ctx context.Context, name binlog.Name) (tables []Listed, e
 	return tables, s.report.WrapError("list the tables", err)
 }
 
-// IsView reports whether a name is that of a view.
+// IsView reports whether a name belongs to a view.
 func (s *Server) IsView(ctx context.Context, name binlog.Name) (bool, error) {
 	found, err := s.Catalog.Find(ctx, name.Schema, name.Table)
 	return found.Kind == dial.KindView, err
@@ -53,7 +54,7 @@ func (s *Server) IsView(ctx context.Context, name binlog.Name) (bool, error) {
 // read all of it learns that a table doesn't exist.
 func (s *Server) HidesTables(ctx context.Context, schema string) bool {
 	_, err := s.DB.ExecContext(ctx, "SELECT 1 FROM "+dial.QuoteTable(schema, "mqb: no such table"))
-	return isDenied(err)
+	return IsDenied(err)
 }
 
 // ShowCreate returns the statement that creates a table, or "" if it is missing or hidden. information_schema of
@@ -74,14 +75,14 @@ type Table struct {
 	// Hashes counts the hidden columns with which MariaDB keeps long values unique.
 	Hashes int
 
-	partitions []dial.Partition // only a sync reads them
+	Partitions []dial.Partition // only a sync reads them
 }
 
 // Column is a column of a Table.
 type Column struct {
 	binlog.Column
 	ColumnType, CharsetName, CollationName string
-	isGenerated                            bool
+	IsGenerated                            bool
 }
 
 // Find returns the index of the column with a name, or -1.
@@ -181,7 +182,7 @@ var aliasBytes = map[string]int{"uuid": 16, "inet6": 16, "inet4": 4}
 func (c *Column) describe(described *dial.Column, isMariaDB bool) {
 	c.Name, c.IsNullable, c.IsKey = described.Name, described.Nullable, described.IsKey
 	c.ColumnType, c.CharsetName, c.CollationName = described.Native, described.Charset, described.Collation
-	c.isGenerated = described.IsComputed
+	c.IsGenerated = described.IsComputed
 
 	dataType, bytes := dial.BaseType(c.ColumnType), int(described.MaxBytes)
 	c.Type, c.Length = binlog.TypeByName(dataType)
@@ -222,4 +223,19 @@ const HashPrefix = "DB_ROW_HASH_"
 func (s *Server) IsHidden(remaining []binlog.Column, present *Table) bool {
 	isPlain := func(column binlog.Column) bool { return !strings.HasPrefix(column.Name, HashPrefix) }
 	return s.IsMariaDB && !slices.ContainsFunc(remaining, isPlain) && present.Find(remaining[0].Name) < 0
+}
+
+var systemSchemas = []string{"mysql", "information_schema", "performance_schema", "sys"}
+
+// IsSystemSchema reports whether a database is the server's own. Managed services write their heartbeats there, as statements.
+func IsSystemSchema(name string) bool { return slices.Contains(systemSchemas, name) }
+
+// DescribeColumn returns a column with its character set and collation.
+func DescribeColumn(from *Column) db.Column {
+	column := db.Column{Column: Describe(&from.Column, from.ColumnType)}
+	if from.CharsetName != "" {
+		column.Details = "CHARACTER SET " + from.CharsetName + " COLLATE " + from.CollationName
+	}
+
+	return column
 }

@@ -82,7 +82,7 @@ func (t ColumnTypes) afterNames(statement *binlog.Alteration) ColumnTypes {
 }
 
 func describeType(name string, typ binlog.ColumnType) *db.Column {
-	column := &db.Column{Column: dial.DescribeColumn(name, maskEmoji(typ.Native)), Details: "CHARACTER SET " + typ.Charset}
+	column := &db.Column{Column: dial.DescribeColumn(name, MaskEmoji(typ.Native)), Details: "CHARACTER SET " + typ.Charset}
 	column.Nullable = !typ.IsNotNull
 	return column
 }
@@ -90,7 +90,7 @@ func describeType(name string, typ binlog.ColumnType) *db.Column {
 // findConversion is findLoss for a reader that doesn't care how a value is spelled. In strict mode, ALTER TABLE fails if
 // a value doesn't fit. It still rounds and pads.
 func findConversion(was, is *db.Column, isStrict bool) string {
-	if loss := findLoss(was, is); loss == "" || !isStrict {
+	if loss := FindLoss(was, is); loss == "" || !isStrict {
 		return loss
 	}
 

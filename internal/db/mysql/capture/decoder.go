@@ -15,6 +15,9 @@ import (
 	"github.com/mqbridge/mqb/internal/failure/fault"
 )
 
+// maxMaps bounds the names of tables that a decoder remembers.
+const maxMaps = 4096
+
 // EntryKind says what an Entry means.
 type EntryKind uint8
 
@@ -145,7 +148,7 @@ func (d *decoder) refuse(problem, remedy string) error {
 }
 
 func (d *decoder) begin(begin binlog.Begin) EntryKind {
-	if len(d.maps) > maxCached {
+	if len(d.maps) > maxMaps {
 		clear(d.maps)
 	}
 

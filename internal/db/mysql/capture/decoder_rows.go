@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/failure/fault"
@@ -22,6 +23,9 @@ type TableMap struct {
 	sent *replication.TableMapEvent
 	raw  []byte // without a checksum
 }
+
+// Equals reports whether two maps say the same, apart from the id and the flags of the table.
+func (m *TableMap) Equals(other *TableMap) bool { return m.hasContent(other.raw) }
 
 func (m *TableMap) hasContent(raw []byte) bool {
 	const beforeNames = replication.EventHeaderSize + 6 + 2 // the table's id and flags
@@ -73,8 +77,8 @@ type Rows struct {
 	// SkipsForeignKeys means that the session had foreign_key_checks = 0, so nothing has cascaded.
 	SkipsForeignKeys bool
 
-	// logged has a bit for each column of the rows, and loggedAfter for those after an update.
-	logged, loggedAfter []byte
+	// Logged has a bit for each column of the rows, and LoggedAfter for those after an update.
+	Logged, LoggedAfter []byte
 }
 
 // noForeignKeyChecks is a flag of an event with rows.
@@ -96,13 +100,14 @@ func (d *decoder) decodeRows(kind replication.EventType, sent *replication.RowsE
 	d.rowEntries++
 	d.entry.Rows = Rows{
 		Map: mapped, Op: operations[sent.Type()], Data: data, HasPartialJSON: kind == replication.PARTIAL_UPDATE_ROWS_EVENT,
-		logged: sent.ColumnBitmap1, loggedAfter: sent.ColumnBitmap2, SkipsForeignKeys: sent.Flags&noForeignKeyChecks != 0,
+		Logged: sent.ColumnBitmap1, LoggedAfter: sent.ColumnBitmap2, SkipsForeignKeys: sent.Flags&noForeignKeyChecks != 0,
 	}
 
 	return EntryRows, err
 }
 
-func isLogged(logged []byte, column int) bool {
+// IsLogged reports whether the bit of a column is set in Rows.Logged or Rows.LoggedAfter.
+func IsLogged(logged []byte, column int) bool {
 	return column/8 < len(logged) && logged[column/8]&(1<<(column%8)) != 0
 }
 
@@ -110,7 +115,7 @@ func isLogged(logged []byte, column int) bool {
 // the old one. Consumers would mistake them for NULL. A deleted row needs only its key.
 func (r *Rows) LacksValues(columns int) bool {
 	for i := 0; i < columns && r.Op != message.OpDelete; i++ {
-		if !isLogged(r.logged, i) && !isLogged(r.loggedAfter, i) {
+		if !IsLogged(r.Logged, i) && !IsLogged(r.LoggedAfter, i) {
 			return true
 		}
 	}
@@ -126,8 +131,8 @@ func (d *decoder) DecodeChange(rows *Rows, columns []binlog.Column, before, afte
 		first = after
 	}
 
-	if rest, err = first.Decode(columns, rows.logged, rows.Data); err == nil && rows.Op == message.OpUpdate {
-		if rest, err = after.Decode(columns, rows.loggedAfter, rest); err == nil {
+	if rest, err = first.Decode(columns, rows.Logged, rows.Data); err == nil && rows.Op == message.OpUpdate {
+		if rest, err = after.Decode(columns, rows.LoggedAfter, rest); err == nil {
 			after.Complete(before) // a session may log only what has changed
 		}
 	}
@@ -138,4 +143,18 @@ func (d *decoder) DecodeChange(rows *Rows, columns []binlog.Column, before, afte
 	}
 
 	return rest, nil
+}
+
+// AppendValues appends some columns of a row. One that the log has left out becomes NULL.
+func AppendValues(dst db.Row, row *binlog.Row, columns []int) db.Row {
+	for _, i := range columns {
+		value := row.Value(i)
+		if row.IsNull(i) || len(value) == 0 {
+			value = nil
+		}
+
+		dst = append(dst, value)
+	}
+
+	return dst
 }

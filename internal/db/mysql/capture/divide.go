@@ -30,7 +30,7 @@ func (s *Session) Divide(ctx context.Context, table Ordered, rows int64, each fu
 	for len(d.ends) > 0 {
 		err := s.Read(ctx, table.Name, func(hold *Hold) (err error) {
 			if !hold.Table.HasOrderOf(table.Table) {
-				return errAltered
+				return ErrAltered
 			}
 
 			for start := time.Now(); err == nil && len(d.ends) > 0 && time.Since(start) < probeInterval; {
@@ -153,7 +153,7 @@ func (d *divider) findMiddle(hold *Hold, where string) (map[string]string, error
 // findKey returns the key after some rows, or nil.
 func (d *divider) findKey(hold *Hold, order Ordered, where string, offset int64) (map[string]string, error) {
 	query := fmt.Sprintf("%s LIMIT 1 OFFSET %d", order.SortedQuery(d.keyColumns, where), offset)
-	_, key, err := hold.readRows(d.keyColumns, query, func(db.Row) error { return nil })
+	_, key, err := hold.ReadRows(d.keyColumns, query, func(db.Row) error { return nil })
 	return key, err
 }
 

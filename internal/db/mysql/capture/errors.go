@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
@@ -82,3 +83,19 @@ func (r Reporter) explainRefusal(err error) error {
 
 	return r.Gap(fmt.Errorf("%w: %w", err, fault.ErrGap))
 }
+
+// Errors of the server for missing privileges.
+const (
+	CodeDatabaseDenied  = 1044
+	codeColumnDenied    = 1143
+	codePrivilegeDenied = 1227
+)
+
+// IsDenied reports whether the user lacks a privilege.
+func IsDenied(err error) bool {
+	code := max(dial.Code(err), dial.ReplicationCode(err))
+	return slices.Contains([]uint16{CodeDatabaseDenied, codeAccessDenied, dial.CodeTableDenied, codeColumnDenied, codePrivilegeDenied}, code)
+}
+
+// ErrAltered means that a table no longer has the columns or the key with which its reading began.
+var ErrAltered = errors.New("the table was altered")

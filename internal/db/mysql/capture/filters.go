@@ -43,7 +43,7 @@ func (s *Server) ReadFilters(ctx context.Context) (filters LogFilters, err error
 		err = s.DB.QueryRowContext(ctx, "SHOW BINARY LOG STATUS").Scan(targets...)
 	}
 
-	if isDenied(err) {
+	if IsDenied(err) {
 		return LogFilters{IsHidden: true}, nil
 	}
 

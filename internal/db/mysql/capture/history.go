@@ -67,7 +67,7 @@ func (s *Server) findMark(ctx context.Context, gtid binlog.GTID) (found binlog.M
 		return found, err
 	}
 
-	log, err := s.openSideLog(ctx, present.Without(gtid))
+	log, err := s.OpenSideLog(ctx, present.Without(gtid))
 	if err != nil {
 		return found, err
 	}

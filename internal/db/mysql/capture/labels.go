@@ -23,7 +23,7 @@ func (s *Server) ReadLabels(ctx context.Context, table binlog.Name, column *binl
 		const codeSyntax = 1064
 		query := dial.LabelQuery(s.IsMariaDB, QuoteTable(table), column.Name, i, column.Type == gomysql.MYSQL_TYPE_SET)
 		err := s.DB.QueryRowContext(ctx, query).Scan(&labels[i])
-		if dial.Code(err) == codeSyntax || isDenied(err) || err == nil && maskEmoji(labels[i]) != shown {
+		if dial.Code(err) == codeSyntax || IsDenied(err) || err == nil && MaskEmoji(labels[i]) != shown {
 			return column.Labels, false, nil
 		} else if err != nil {
 			return nil, false, err
@@ -33,8 +33,8 @@ func (s *Server) ReadLabels(ctx context.Context, table binlog.Name, column *binl
 	return labels, true, nil
 }
 
-// maskEmoji returns a label as information_schema shows it.
-func maskEmoji(label string) string {
+// MaskEmoji returns a label as information_schema shows it.
+func MaskEmoji(label string) string {
 	return strings.Map(func(char rune) rune {
 		if char > 0xFFFF {
 			return '?'

@@ -19,6 +19,8 @@ import (
 )
 
 const (
+	// Heartbeat is how often an idle server shows that it is still there, unless a route chooses otherwise.
+	Heartbeat = 2 * time.Second
 	// closeTimeout bounds the attempt to end the session on the server.
 	closeTimeout = 500 * time.Millisecond
 	// allowPauses keeps the session while a slow output takes no events. The server would give up after a minute.
@@ -55,15 +57,15 @@ func (s *Server) OpenLog(ctx context.Context, serverID uint32, heartbeat time.Du
 	return log.started(log.syncer.StartSyncGTID(set))
 }
 
-// openSideLog opens a log beside that of a stream. It has its own server id, so that it doesn't disconnect another reader.
-func (s *Server) openSideLog(ctx context.Context, after binlog.History) (*Log, error) {
+// OpenSideLog opens a log beside the one of a stream. It has its own server id, so that it doesn't disconnect another reader.
+func (s *Server) OpenSideLog(ctx context.Context, after binlog.History) (*Log, error) {
 	serverID := 1<<31 | rand.Uint32() // #nosec G404 -- the number only has to be rare
 	if !s.IsMariaDB {
-		return s.OpenLog(ctx, serverID, heartbeat, after, nil)
+		return s.OpenLog(ctx, serverID, Heartbeat, after, nil)
 	}
 
 	// StartSyncGTID would ask for the strict mode, which refuses to start after a GTID that never existed.
-	log, err := s.newLog(ctx, serverID, heartbeat, allowPauses+", @slave_connect_state = '"+after.String()+"'")
+	log, err := s.newLog(ctx, serverID, Heartbeat, allowPauses+", @slave_connect_state = '"+after.String()+"'")
 	if err != nil {
 		return nil, err
 	}
@@ -120,8 +122,11 @@ func (l *Log) leaveAtShutdown() {
 	}
 }
 
-// awaitEvent returns when received has an event.
-func (l *Log) awaitEvent(ctx context.Context) (err error) {
+// SkipRows makes the log leave out the rows of all tables.
+func (l *Log) SkipRows() { l.isWanted = func(binlog.Name) bool { return false } }
+
+// AwaitEvent returns when an event has arrived.
+func (l *Log) AwaitEvent(ctx context.Context) (err error) {
 	if len(l.received) > 0 {
 		return nil
 	}
@@ -143,7 +148,7 @@ func (l *Log) awaitEvent(ctx context.Context) (err error) {
 
 // ProbeLog checks the replication privilege, for which the only way is to start a reader.
 func (s *Server) ProbeLog(ctx context.Context, after binlog.History) error {
-	log, err := s.openSideLog(ctx, after)
+	log, err := s.OpenSideLog(ctx, after)
 	if err == nil {
 		log.Close()
 	}
@@ -176,7 +181,7 @@ func (l *Log) Next(ctx context.Context) (*Entry, error) {
 		return &l.entry, nil
 	}
 
-	if err := l.awaitEvent(ctx); err != nil {
+	if err := l.AwaitEvent(ctx); err != nil {
 		return nil, err
 	}
 
@@ -190,7 +195,7 @@ func (l *Log) Next(ctx context.Context) (*Entry, error) {
 // nextMark skips to the next transaction. It is used instead of Next.
 func (l *Log) nextMark(ctx context.Context) (binlog.Mark, error) {
 	for {
-		if err := l.awaitEvent(ctx); err != nil {
+		if err := l.AwaitEvent(ctx); err != nil {
 			return binlog.Mark{}, err
 		}
 

@@ -14,8 +14,8 @@ import (
 // guessMiddle returns a value that probably lies halfway between two others, and otherwise nearer to the last one. It
 // returns "" if it has no guess. All are like a binlog.Row.SortValue.
 func (c *Column) guessMiddle(first, last string) string {
-	first, _ = unquote(first)
-	last, isString := unquote(last)
+	first, _ = Unquote(first)
+	last, isString := Unquote(last)
 	switch {
 	case c.Alias == "uuid":
 		return middleUUID(first, last)

@@ -130,8 +130,8 @@ var (
 	bytesValue = regexp.MustCompile(`^x'[0-9a-f]*'$`)
 )
 
-// unquote returns the text of a JSON string, and other values as they are.
-func unquote(value string) (text string, isString bool) {
+// Unquote returns the text of a JSON string, and other values as they are.
+func Unquote(value string) (text string, isString bool) {
 	if !strings.HasPrefix(value, `"`) || json.Unmarshal([]byte(value), &text) != nil {
 		return value, false
 	}
@@ -152,7 +152,7 @@ func (t Ordered) Literal(column *Column, key map[string]string) (string, error) 
 // Equals returns the condition that the column has a binlog.Row.Value. It fails for a value of another type.
 func (c *Column) Equals(value []byte) (condition string, ok bool) {
 	name := dial.QuoteName(c.Name)
-	text, isString := unquote(string(value))
+	text, isString := Unquote(string(value))
 	switch {
 	case value == nil:
 		return name + " IS NULL", true
@@ -169,7 +169,7 @@ func (c *Column) Equals(value []byte) (condition string, ok bool) {
 
 // literal returns the expression for a binlog.Row.SortValue.
 func (c *Column) literal(value string) (literal string, ok bool) {
-	text, isString := unquote(value)
+	text, isString := Unquote(value)
 	decoded, notBase64 := base64.StdEncoding.DecodeString(text)
 	if c.Alias != "" && notBase64 == nil { // as earlier versions stored it
 		text = string(decoded)
@@ -228,7 +228,7 @@ func (t *Table) HasGeometryInKey() bool {
 // HasOrderOf reports whether the keys of an earlier version of the table still have the same places in its index.
 func (t *Table) HasOrderOf(earlier *Table) bool {
 	return t.KeyIndex == earlier.KeyIndex && slices.EqualFunc(earlier.Key, t.Key, func(a, b dial.KeyPart) bool {
-		was, is := describeColumn(&earlier.Columns[a.Column]), describeColumn(&t.Columns[b.Column])
-		return was.Name == is.Name && was.Details == is.Details && findLoss(&was, &is) == "" && a.Prefix == b.Prefix && a.IsDescending == b.IsDescending
+		was, is := DescribeColumn(&earlier.Columns[a.Column]), DescribeColumn(&t.Columns[b.Column])
+		return was.Name == is.Name && was.Details == is.Details && FindLoss(&was, &is) == "" && a.Prefix == b.Prefix && a.IsDescending == b.IsDescending
 	})
 }

@@ -34,7 +34,7 @@ func (s *Server) CheckRetention(ctx context.Context) (*db.Problem, error) {
 
 	var hours sql.NullInt64
 	switch err := s.DB.QueryRowContext(ctx, "SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'").Scan(&hours); {
-	case isDenied(err):
+	case IsDenied(err):
 		return warning("%s deletes its log within minutes unless 'binlog retention hours' is set, which the user can't see without SELECT on mysql.rds_configuration", s.Provider.Name), nil
 	case err != nil && !errors.Is(err, sql.ErrNoRows):
 		return nil, err

@@ -1,7 +1,7 @@
 // Package capture reads the rows and changes of MySQL and MariaDB. It follows the binary log by GTIDs, and creates
 // nothing on the server.
 //
-// A Server and its Log say what has happened, and serve both the input mysql_cdc and NewSource, the source of a sync.
+// A Server and its Log say what has happened, and serve both the input mysql_cdc and the source of a sync.
 package capture
 
 import (
@@ -103,10 +103,11 @@ func (s *Server) CheckSettings() error {
 		return nil
 	}
 
-	return fault.Permanent(s.report.Describe("check the server", fmt.Errorf("%s is %s", unmet[0].Name, s.Settings[unmet[0].Name])), s.remedy(unmet[0]))
+	return fault.Permanent(s.report.Describe("check the server", fmt.Errorf("%s is %s", unmet[0].Name, s.Settings[unmet[0].Name])), s.Remedy(unmet[0]))
 }
 
-func (s *Server) remedy(unmet Requirement) string {
+// Remedy says how to meet a requirement.
+func (s *Server) Remedy(unmet Requirement) string {
 	switch {
 	case unmet.Name == "log_bin":
 		return s.Provider.LogHint()

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/mqbridge/mqb/internal/db"
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/failure/panics"
@@ -255,4 +256,45 @@ func (h *Hold) Release(err error) error {
 	}
 
 	return err
+}
+
+// ReadRows runs a query for some columns. It returns the number of rows, and the key of the last one.
+func (h *Hold) ReadRows(columns []Column, query string, each func(db.Row) error) (count int64, last map[string]string, err error) {
+	rows, err := h.Conn.QueryContext(h, query)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer rows.Close()
+
+	var row binlog.Row
+	var values db.Row
+	targets, all := row.Targets(Stored(columns)), make([]int, len(columns))
+	for i := range all {
+		all[i] = i
+	}
+
+	for ; rows.Next(); count++ {
+		if err = rows.Scan(targets...); err == nil {
+			values = AppendValues(values[:0], &row, all)
+			err = each(values)
+		}
+
+		if err != nil {
+			h.abort(err) // otherwise the driver reads all other rows
+			return 0, nil, err
+		}
+	}
+
+	if count == 0 {
+		return 0, nil, rows.Err()
+	}
+
+	last = map[string]string{}
+	for i, column := range columns {
+		if column.IsKey {
+			last[column.Name] = string(row.SortValue(i))
+		}
+	}
+
+	return count, last, rows.Err()
 }

@@ -72,7 +72,7 @@ func (t *Tail) open(ctx context.Context, server *Server, known binlog.Mark) (err
 		return err
 	}
 
-	log, err := server.openSideLog(ctx, session.history)
+	log, err := server.OpenSideLog(ctx, session.history)
 	if err != nil {
 		return err
 	}

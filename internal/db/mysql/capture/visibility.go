@@ -53,9 +53,9 @@ func (s *Server) awaitExecuted(ctx context.Context, read binlog.History) (binlog
 
 const beginSnapshot = "START TRANSACTION WITH CONSISTENT SNAPSHOT"
 
-// awaitVisible returns Present, once each later snapshot sees all of it. MySQL lists a transaction only after it is
+// AwaitVisible returns Present, once each later snapshot sees all of it. MySQL lists a transaction only after it is
 // visible, and MariaDB before.
-func (s *Server) awaitVisible(ctx context.Context) (binlog.History, error) {
+func (s *Server) AwaitVisible(ctx context.Context) (binlog.History, error) {
 	logged, err := s.Present(ctx)
 	if err != nil || !s.IsMariaDB {
 		return logged, err
@@ -189,7 +189,7 @@ func (s *Server) guardTable(ctx context.Context, guard *sql.Conn, table binlog.N
 
 	_, err = guard.ExecContext(ctx, lock)
 	switch {
-	case s.IsMariaDB && dial.Code(err) != 0 && !isDenied(err): // version 10.2 has no NOWAIT
+	case s.IsMariaDB && dial.Code(err) != 0 && !IsDenied(err): // version 10.2 has no NOWAIT
 		return false, s.beginOn(ctx, guard, table)
 	case dial.Code(err) == dial.CodeLockTimeout:
 		return false, fmt.Errorf("%w: its copy needs a moment at which no open transaction has changed it", ErrGaveWay)

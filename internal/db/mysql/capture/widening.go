@@ -11,30 +11,8 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// Rewritten finds columns whose new definition may have changed their values. Outside of strict mode, ALTER TABLE
-// cuts what doesn't fit and replaces NULL. After a restart, only the caller knows the previous definition.
-func (*source) Rewritten(before, after *db.Table) string {
-	for i := range after.Columns {
-		is := &after.Columns[i]
-		at := before.Find(is.Name)
-		if at < 0 {
-			at = before.Find(is.FormerName)
-		}
-
-		if at < 0 {
-			continue
-		}
-
-		if loss := findLoss(&before.Columns[at], is); loss != "" {
-			return loss
-		}
-	}
-
-	return ""
-}
-
-// findLoss says why a new definition may not hold each value of the old one, or returns "".
-func findLoss(was, is *db.Column) string {
+// FindLoss says why a new definition may not hold each value of the old one, or returns "".
+func FindLoss(was, is *db.Column) string {
 	switch {
 	case was.Nullable && !is.Nullable:
 		return fmt.Sprintf("column %s became NOT NULL", is.Name)
@@ -47,8 +25,8 @@ func findLoss(was, is *db.Column) string {
 	return ""
 }
 
-// blobBytes has the limits of the types for long values.
-var blobBytes = map[string]int64{
+// BlobBytes has the limits of the types for long values.
+var BlobBytes = map[string]int64{
 	"tinytext": 1<<8 - 1, "text": 1<<16 - 1, "mediumtext": 1<<24 - 1, "longtext": 1<<32 - 1,
 	"tinyblob": 1<<8 - 1, "blob": 1<<16 - 1, "mediumblob": 1<<24 - 1, "longblob": 1<<32 - 1,
 }
@@ -66,8 +44,8 @@ func keepsCharacters(was, is *db.Column) bool {
 	}
 
 	// The limit of a long type is in bytes, of which UTF-8 may need more.
-	limit := blobBytes[dial.BaseType(is.Native)]
-	return strings.HasPrefix(from, "utf8") || from != "" && from != "binary" && (limit == 0 || limit > blobBytes[dial.BaseType(was.Native)])
+	limit := BlobBytes[dial.BaseType(is.Native)]
+	return strings.HasPrefix(from, "utf8") || from != "" && from != "binary" && (limit == 0 || limit > BlobBytes[dial.BaseType(was.Native)])
 }
 
 // keepsValues reports whether a new type holds each value of the old one unchanged.
@@ -98,8 +76,8 @@ func keepsValues(was, is *message.Column) bool {
 
 func holdsStrings(was, is *message.Column) bool {
 	from, to := dial.BaseType(was.Native), dial.BaseType(is.Native)
-	if limit := blobBytes[to]; limit > 0 {
-		longest := cmp.Or(blobBytes[from], int64(was.Size)*maxCharBytes)
+	if limit := BlobBytes[to]; limit > 0 {
+		longest := cmp.Or(BlobBytes[from], int64(was.Size)*maxCharBytes)
 		return longest > 0 && longest <= limit
 	}
 

@@ -3,6 +3,7 @@ package capture
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -47,8 +48,11 @@ type History struct {
 // These expressions have the unit of Transaction.Time.
 const (
 	clockSQL   = `(extract(epoch FROM clock_timestamp() - '2000-01-01 00:00+00') * 1000000)::int8`
-	startedSQL = `(extract(epoch FROM pg_postmaster_start_time() - '2000-01-01 00:00+00') * 1000000)::int8`
+	StartedSQL = `(extract(epoch FROM pg_postmaster_start_time() - '2000-01-01 00:00+00') * 1000000)::int8`
 )
+
+// These times are for a log without settings of its own: the replay of a proof, and the stream of a sync.
+const ReportPace, SilenceLimit, CloseTimeout = 250 * time.Millisecond, 2 * time.Minute, 200 * time.Millisecond
 
 // proof compares a History with the log.
 type proof struct {
@@ -63,7 +67,7 @@ type proof struct {
 func Prove(ctx context.Context, conn *pgx.Conn, options LogOptions, known History) (LSN, History, error) {
 	var now, started int64
 	var isStandby bool
-	if err := conn.QueryRow(ctx, "SELECT "+clockSQL+", "+startedSQL+", pg_is_in_recovery()").Scan(&now, &started, &isStandby); err != nil {
+	if err := conn.QueryRow(ctx, "SELECT "+clockSQL+", "+StartedSQL+", pg_is_in_recovery()").Scan(&now, &started, &isStandby); err != nil {
 		return 0, known, err
 	}
 
@@ -92,6 +96,16 @@ func Prove(ctx context.Context, conn *pgx.Conn, options LogOptions, known Histor
 	}
 
 	return p.From, p.History, err
+}
+
+// Inspect is the part of Prove that doesn't take the slot from its reader.
+func Inspect(ctx context.Context, conn *pgx.Conn, options LogOptions, known History) error {
+	p := &proof{LogOptions: options, History: known, conn: conn}
+	if err := p.followTimeline(ctx); err != nil {
+		return err
+	}
+
+	return p.Slot.Check(ctx, conn, p.From)
 }
 
 func (p *proof) followTimeline(ctx context.Context) error {
@@ -170,13 +184,13 @@ func (p *proof) replay(ctx context.Context, from, until LSN, withMessages bool, 
 	}
 
 	options := p.LogOptions
-	options.ReportPace, options.SilenceLimit = reportPace, silenceLimit
+	options.ReportPace, options.SilenceLimit = ReportPace, SilenceLimit
 	log, err := openLogAt(ctx, conn, buffer, options, max(from, confirmed), withMessages)
 	if err != nil {
 		postgres.CloseConn(conn)
 		return 0, err
 	}
-	defer log.Close(closeTimeout)
+	defer log.Close(CloseTimeout)
 	defer log.InterruptWith(ctx)()
 
 	for {

@@ -1,3 +1,5 @@
+// Package capture reads a logical replication slot of PostgreSQL, and proves that the server still has the history that was
+// read. It serves both the input postgres_cdc and the source of a sync.
 package capture
 
 import (

@@ -2,6 +2,7 @@ package capture
 
 import (
 	"strconv"
+	"strings"
 
 	"github.com/jackc/pglogrepl"
 )
@@ -23,4 +24,12 @@ func AppendLSN(dst []byte, lsn LSN) []byte {
 	}
 
 	return dst
+}
+
+// LSNOf is ParseLSN for a text that the server has written. A part that isn't a number counts as 0.
+func LSNOf(text string) LSN {
+	high, low, _ := strings.Cut(text, "/")
+	upper, _ := strconv.ParseUint(high, 16, 32)
+	lower, _ := strconv.ParseUint(low, 16, 32)
+	return LSN(upper<<32 | lower)
 }

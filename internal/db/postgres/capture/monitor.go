@@ -11,7 +11,11 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/mqbridge/mqb/internal/db/postgres"
+	"github.com/mqbridge/mqb/internal/failure/fault"
 )
+
+// ErrOtherServer means that a connection has reached another server process than the earlier ones.
+var ErrOtherServer = fault.Connection(errors.New("source: the server has restarted, or another one has taken over"))
 
 const (
 	monitorPace = time.Second
@@ -62,7 +66,7 @@ func (m *monitor) poll(ctx context.Context) (err error) {
 	}
 
 	switch m.failures++; {
-	case errors.Is(err, errOtherServer):
+	case errors.Is(err, ErrOtherServer):
 		return errServerGone
 	case err == nil || LSN(m.limit.Load()) == noLimit:
 		m.failures = 0
@@ -77,12 +81,12 @@ func (m *monitor) poll(ctx context.Context) (err error) {
 func (m *monitor) inspect(ctx context.Context, conn *pgx.Conn) error {
 	var started int64
 	var names, application string
-	if err := conn.QueryRow(ctx, "SELECT "+startedSQL+", "+standbyNamesSQL).Scan(&started, &names, &application); err != nil {
+	if err := conn.QueryRow(ctx, "SELECT "+StartedSQL+", "+standbyNamesSQL).Scan(&started, &names, &application); err != nil {
 		return err
 	}
 
 	if m.started != 0 && m.started != started {
-		return errOtherServer
+		return ErrOtherServer
 	}
 
 	m.started = started

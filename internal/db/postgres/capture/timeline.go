@@ -26,7 +26,7 @@ func findFork(ctx context.Context, conn *pgx.Conn, earlier int32) (present int32
 	// Each line has an earlier timeline, the place where the server left it, and a reason.
 	for line := range strings.Lines(string(history.Content)) {
 		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == strconv.Itoa(int(earlier)) {
-			fork = parseLSN(fields[1])
+			fork = LSNOf(fields[1])
 		}
 	}
 

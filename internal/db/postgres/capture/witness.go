@@ -25,7 +25,7 @@ const mayWitnessSQL = `(SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) 
 // witnessSQL is one text, so that a frozen process can't leave the transaction open. It waits for no standby.
 const witnessSQL = `BEGIN; SET LOCAL synchronous_commit = local;
 	SELECT json_build_object('from', pg_logical_emit_message(true, 'mqb', '') - '0/0', 'id', txid_current() % 4294967296); COMMIT;
-	SELECT json_build_object('until', pg_current_wal_flush_lsn() - '0/0', 'time', ` + clockSQL + `, 'started', ` + startedSQL + `)`
+	SELECT json_build_object('until', pg_current_wal_flush_lsn() - '0/0', 'time', ` + clockSQL + `, 'started', ` + StartedSQL + `)`
 
 // Renew returns a witness of all transactions that are visible now. It returns the same one if the log hasn't grown,
 // on a standby, or if the role may not write a message. conn is outside a transaction.
