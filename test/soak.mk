@@ -112,7 +112,7 @@ soak-audit:
 # sync from other versions of PostgreSQL and MySQL, and with generated indexes and expressions.
 # The test of the way back needs a source that is older than its target.
 soak-sync:
-	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/db/postgres/schema
+	$(SOAK_TEST) -v -run 'TestOtherVersions|TestThousands' ./internal/replica/schema/pgschema
 	MQB_ODD_ROUNDS=20 $(SOAK_TEST) -run TestMongoFinishKeeps ./test/system/dbsync
 	MQB_SYNC_MYSQL8=1 $(SOAK_TEST) -run TestTranslated ./test/system/dbsync
 	$(SOAK_TEST) -count 30 -run TestTranslatedExpressions ./test/system/dbsync

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 )
 
 // listObjects lists views, triggers, routines and events, which are programs in MySQL's dialect.
@@ -16,7 +16,7 @@ func (p *plan) listObjects(ctx context.Context) error {
 	}
 	defer capture.Discard(conn)
 
-	objects, hidden, err := schema.Inventory(ctx, conn, p.handover.Tables)
+	objects, hidden, err := mysqlschema.Inventory(ctx, conn, p.handover.Tables)
 	if err != nil {
 		return fmt.Errorf("source: list the views and programs: %w", err)
 	}

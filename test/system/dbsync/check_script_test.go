@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/mqbridge/mqb/internal/db/postgres/pgdump"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgdump"
 	"github.com/mqbridge/mqb/test/harness"
 )
 

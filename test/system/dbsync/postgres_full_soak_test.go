@@ -12,7 +12,7 @@ import (
 
 // The mutations change each property of each kind of object.
 func TestFullSchemaCatchesUpWithEachMutation(t *testing.T) {
-	mutations, err := os.ReadFile("../../../internal/db/postgres/schema/testdata/mutations.sql")
+	mutations, err := os.ReadFile("../../../internal/replica/schema/pgschema/testdata/mutations.sql")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 )
 
 var _ db.Preparer = (*source)(nil)
@@ -37,8 +37,8 @@ func (*source) PreparingSteps(context.Context, db.Session, db.Handover) ([]db.St
 	return nil, nil
 }
 
-func (s *source) planMove(ctx context.Context, session db.Session, handover db.Handover) (plan schema.Plan, err error) {
-	target, ok := session.(schema.Target)
+func (s *source) planMove(ctx context.Context, session db.Session, handover db.Handover) (plan mysqlschema.Plan, err error) {
+	target, ok := session.(mysqlschema.Target)
 	if !ok {
 		return plan, fault.Permanent(report.Describe("finish", errors.New("the target is not MySQL or MariaDB")), "")
 	}
@@ -48,7 +48,7 @@ func (s *source) planMove(ctx context.Context, session db.Session, handover db.H
 		return plan, err
 	}
 
-	move := schema.Move{
+	move := mysqlschema.Move{
 		Handover: handover,
 		HasTable: func(table db.Name) bool { return server.hasTable(server.Fold(binlog.Name(table))) },
 		HasColumn: func(table db.Name, column string) bool {

@@ -13,8 +13,8 @@ import (
 	dial "github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
 	"github.com/mqbridge/mqb/internal/db/mysql/capture"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 )
 
 // snapshot has the tables as they were at its view. It holds nothing in the server.
@@ -92,7 +92,7 @@ func (s *snapshot) readDefinitions(ctx context.Context) error {
 	defer capture.Discard(conn)
 
 	for _, table := range s.tables {
-		if table.Definition, err = schema.ShowExactly(ctx, conn, table.Name); err != nil {
+		if table.Definition, err = mysqlschema.ShowExactly(ctx, conn, table.Name); err != nil {
 			return err
 		}
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/db/postgres/pgdump"
-	"github.com/mqbridge/mqb/internal/db/postgres/restore"
-	"github.com/mqbridge/mqb/internal/db/postgres/schema"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgdump"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgrestore"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgschema"
 )
 
 // FinishingSteps implements db.Finisher.
@@ -66,7 +66,7 @@ func (s *source) CheckWayBack(ctx context.Context, target db.Session) ([]db.Prob
 		return nil, err
 	}
 
-	session := target.(schema.Session)
+	session := target.(pgschema.Session)
 	_, err = pgdump.Find(ctx, postgres.MajorVersion(session.Conn()), version)
 	found := db.MissingPrograms(err)
 	if forced == nil {
@@ -82,10 +82,10 @@ func (s *source) CheckWayBack(ctx context.Context, target db.Session) ([]db.Prob
 }
 
 // restorer needs listings only for a handover. A sync that runs for months would keep them in vain.
-func (s *source) restorer(listings *schema.Listings) restore.Restorer {
-	return restore.Restorer{Source: s.schemaSource(listings), Side: &s.Side, Cache: &s.restored}
+func (s *source) restorer(listings *pgschema.Listings) pgrestore.Restorer {
+	return pgrestore.Restorer{Source: s.schemaSource(listings), Side: &s.Side, Cache: &s.restored}
 }
 
-func (s *source) schemaSource(listings *schema.Listings) schema.Source {
-	return schema.Source{Query: s.queryYielding, Selection: s.Selection, Parsed: &s.parsed, Listings: listings}
+func (s *source) schemaSource(listings *pgschema.Listings) pgschema.Source {
+	return pgschema.Source{Query: s.queryYielding, Selection: s.Selection, Parsed: &s.parsed, Listings: listings}
 }

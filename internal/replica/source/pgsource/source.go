@@ -14,9 +14,9 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/postgres/capture"
-	"github.com/mqbridge/mqb/internal/db/postgres/restore"
-	"github.com/mqbridge/mqb/internal/db/postgres/schema"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgrestore"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgschema"
 )
 
 var _ db.Surveyor = (*source)(nil)
@@ -33,11 +33,11 @@ type source struct {
 	proven atomic.Pointer[provenServer]
 	// hasWarned means that Slot.Warnings were returned or logged.
 	hasWarned atomic.Bool
-	// parsed is schema.Source.Parsed.
+	// parsed is pgschema.Source.Parsed.
 	parsed sync.Map
-	// restored is restore.Restorer.Cache.
-	restored restore.Cache
-	listings schema.Listings
+	// restored is pgrestore.Restorer.Cache.
+	restored pgrestore.Cache
+	listings pgschema.Listings
 	spare    spareConn
 }
 

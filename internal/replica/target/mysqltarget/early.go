@@ -10,12 +10,12 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql"
 	"github.com/mqbridge/mqb/internal/db/mysql/binlog"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 	"github.com/mqbridge/mqb/internal/replica/target/sqltarget"
 )
 
-// A table has the early parts of package schema only to shorten the finish. They give way whenever they are outdated, or
+// A table has the early parts of package mysqlschema only to shorten the finish. They give way whenever they are outdated, or
 // keep the target from taking a row or a migration of the source.
 
 var (
@@ -26,13 +26,13 @@ var (
 )
 
 // findEarly returns nil if a table gets no early parts.
-func (s *session) findEarly(staged db.Staged) *schema.Early {
+func (s *session) findEarly(staged db.Staged) *mysqlschema.Early {
 	_, hasRefused := s.target.refusedCopies.Load(staged.Name)
-	return schema.FindEarly(staged.From, !hasRefused)
+	return mysqlschema.FindEarly(staged.From, !hasRefused)
 }
 
 // loosen removes some early parts of a table, and reports whether it had any.
-func (s *session) loosen(ctx context.Context, table db.Name, isChosen schema.Loosening) (bool, error) {
+func (s *session) loosen(ctx context.Context, table db.Name, isChosen mysqlschema.Loosening) (bool, error) {
 	if s.touched[table] {
 		return false, db.ErrTouched
 	}
@@ -43,8 +43,8 @@ func (s *session) loosen(ctx context.Context, table db.Name, isChosen schema.Loo
 	}
 	defer conn.Close()
 
-	create, err := schema.ShowExactly(ctx, conn, table)
-	statements := schema.Loosen(table, create, s.server.isMariaDB, isChosen)
+	create, err := mysqlschema.ShowExactly(ctx, conn, table)
+	statements := mysqlschema.Loosen(table, create, s.server.isMariaDB, isChosen)
 	if err != nil || len(statements) == 0 {
 		return false, err
 	}
@@ -74,7 +74,7 @@ func (s *session) alterLoosely(ctx context.Context, table db.Name, alter func() 
 	}
 
 	isLoosened, err := s.loosen(ctx, table, func(part binlog.Item) bool {
-		return schema.Counters(part) == slices.Contains(codesOfCounters, mysql.Code(refusal))
+		return mysqlschema.Counters(part) == slices.Contains(codesOfCounters, mysql.Code(refusal))
 	})
 	if err != nil || !isLoosened {
 		return cmp.Or(err, refusal)
@@ -93,7 +93,7 @@ func (s *session) Load(ctx context.Context, staged db.Staged, rows db.Rows) (int
 	}
 
 	create, _ := s.catalog().ShowCreate(ctx, staged.Staging.Schema, staged.Staging.Table) // err says more
-	if len(schema.Loosen(staged.Staging, create, s.server.isMariaDB, func(part binlog.Item) bool { return !schema.Counters(part) })) == 0 {
+	if len(mysqlschema.Loosen(staged.Staging, create, s.server.isMariaDB, func(part binlog.Item) bool { return !mysqlschema.Counters(part) })) == 0 {
 		return 0, err
 	}
 
@@ -121,9 +121,9 @@ func (s *session) Rollback(ctx context.Context) error {
 		return err
 	}
 
-	isChosen := schema.Generated
+	isChosen := mysqlschema.Generated
 	if slices.Contains(codesOfChecks, code) {
-		isChosen = schema.Checks
+		isChosen = mysqlschema.Checks
 	}
 
 	_, err := s.loosen(ctx, s.lastTouched, isChosen)

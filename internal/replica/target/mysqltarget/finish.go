@@ -8,7 +8,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db"
 )
 
-// OpenConn implements schema.Target.
+// OpenConn implements mysqlschema.Target.
 func (s *session) OpenConn(ctx context.Context) (*sql.Conn, error) {
 	conn, err := s.target.pool.Conn(ctx)
 	if err == nil {

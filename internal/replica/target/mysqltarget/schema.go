@@ -10,7 +10,7 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 	"github.com/mqbridge/mqb/internal/replica/target/sqltarget"
 	"github.com/mqbridge/mqb/message"
 )
@@ -187,8 +187,8 @@ func (s *session) createDatabase(ctx context.Context, table db.Name) error {
 }
 
 // createTable takes nil for a table without early parts.
-func (b *ddlBuilder) createTable(staged db.Staged, existing *sqltarget.Table, early *schema.Early, isNarrow bool) string {
-	early = cmp.Or(early, &schema.Early{Options: "ENGINE = InnoDB ROW_FORMAT = DYNAMIC CHARACTER SET utf8mb4"})
+func (b *ddlBuilder) createTable(staged db.Staged, existing *sqltarget.Table, early *mysqlschema.Early, isNarrow bool) string {
+	early = cmp.Or(early, &mysqlschema.Early{Options: "ENGINE = InnoDB ROW_FORMAT = DYNAMIC CHARACTER SET utf8mb4"})
 	from, hasRoomForKey := staged.From, b.hasRoomForKey(staged, existing)
 	var parts []string
 	for i, source := range from.Columns {
@@ -274,9 +274,9 @@ func (s *session) Reveal(ctx context.Context, staged db.Staged) error {
 			return err
 		}
 
-		if staging.HasIndex(schema.CounterIndex) {
+		if staging.HasIndex(mysqlschema.CounterIndex) {
 			if err := s.alterLoosely(ctx, staged.Staging, func() error {
-				return s.define(ctx, staged.Staging, s.ddl.alterTable(staged.Staging, []string{"DROP INDEX " + schema.CounterIndex}))
+				return s.define(ctx, staged.Staging, s.ddl.alterTable(staged.Staging, []string{"DROP INDEX " + mysqlschema.CounterIndex}))
 			}); err != nil {
 				return err
 			}

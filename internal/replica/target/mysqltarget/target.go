@@ -14,9 +14,9 @@ import (
 
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/mysql"
-	"github.com/mqbridge/mqb/internal/db/mysql/schema"
 	"github.com/mqbridge/mqb/internal/db/sqlrows"
 	"github.com/mqbridge/mqb/internal/failure/fault"
+	"github.com/mqbridge/mqb/internal/replica/schema/mysqlschema"
 	"github.com/mqbridge/mqb/internal/replica/target/sqltarget"
 	"github.com/mqbridge/mqb/message"
 )
@@ -136,7 +136,7 @@ var _ interface {
 	db.Recognizer
 	db.RunFinder
 	db.Trier
-	schema.Target
+	mysqlschema.Target
 	sqltarget.EnumWriter
 } = (*session)(nil)
 

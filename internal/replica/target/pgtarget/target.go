@@ -17,7 +17,7 @@ import (
 	"github.com/mqbridge/mqb/checkpoint"
 	"github.com/mqbridge/mqb/internal/db"
 	"github.com/mqbridge/mqb/internal/db/postgres"
-	"github.com/mqbridge/mqb/internal/db/postgres/schema"
+	"github.com/mqbridge/mqb/internal/replica/schema/pgschema"
 	"github.com/mqbridge/mqb/message"
 )
 
@@ -94,7 +94,7 @@ var _ interface {
 	db.RunFinder
 	db.Standby
 	db.Trier
-	schema.Session
+	pgschema.Session
 } = (*session)(nil)
 
 // preferKeys makes the planner find the rows of a set by their keys. By default, it would read a table of a
