@@ -24,9 +24,9 @@ const (
 // feature is a part of a table besides its columns, in the terms of PostgreSQL.
 type feature struct {
 	Kind string
-	// Name is that of the column, if the feature belongs to one.
+	// Name is the column's name, if the feature belongs to one.
 	Name string
-	// Two features are equal if they have the same Expressions and Options. Those of an index end with a digit for each
+	// Two features are equal if they have the same Expressions and Options. The Options of an index end with a digit for each
 	// column, which is 1 if it descends.
 	Expressions []string
 	Options     string
@@ -116,7 +116,7 @@ func isRefusal(err error) bool {
 	return slices.ContainsFunc([]string{"22", "23", "428", "54"}, func(class string) bool { return strings.HasPrefix(postgres.Code(err), class) })
 }
 
-// takenNamesSQL lists the names that a new object must avoid. Those of constraints are valid only within their table.
+// takenNamesSQL lists the names that a new object must avoid. The names of constraints are valid only within their table.
 const takenNamesSQL = `SELECT nspname AS schema, owner, name FROM (
 		SELECT relnamespace, '', relname FROM pg_class UNION ALL SELECT typnamespace, '', typname FROM pg_type UNION ALL SELECT pronamespace, '', proname FROM pg_proc
 		UNION ALL SELECT connamespace, conrelid::text, conname FROM pg_constraint) taken(oid, owner, name)

@@ -23,7 +23,7 @@ type column struct {
 	index        int
 	quoted, path string
 
-	// labels are those of an enum or a set. They are nil if they aren't certain.
+	// labels belong to an enum or a set. They are nil if they aren't certain.
 	labels []string
 }
 

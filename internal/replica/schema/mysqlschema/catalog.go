@@ -42,7 +42,7 @@ type object struct {
 	create string
 	// These settings applied when the object was created, and apply when it runs.
 	mode, charset, collation, zone string
-	// defaultCollation is that of a database or a table, or the one that the database had when the object was created.
+	// defaultCollation is the collation of a database or a table, or the one that the database had when the object was created.
 	defaultCollation string
 
 	// A trigger is on a table, and has a rank among those for the same event.

@@ -36,9 +36,9 @@ func (g grant) has(wanted right) bool {
 
 // privileges are the rights on one server.
 type privileges struct {
-	// own has those of the sync's user and its roles, by the key of the object.
+	// own has the rights of the sync's user and its roles, by the key of the object.
 	own map[objectID][]right
-	// grants has those of all accounts, by key and account. It is nil if the server hides them.
+	// grants has the rights of all accounts, by key and account. It is nil if the server hides them.
 	grants map[objectID]map[string]grant
 }
 

@@ -17,7 +17,7 @@ import (
 // table is the definition of a table. Its primary key is the index mysql.PrimaryKey.
 type table struct {
 	binlog.Definition
-	// collation is that of the table, and collations has those of the columns. The texts may leave them out.
+	// collation belongs to the table, and collations to its columns. The texts may leave them out.
 	collation  string
 	collations map[string]string
 	// unsure has the columns whose labels or default may have emoji where the text has ?.

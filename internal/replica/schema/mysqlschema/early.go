@@ -18,7 +18,7 @@ import (
 // sync of the whole schema creates a table with these early parts, and a plan finds them in place.
 //
 // The source may drop an early part at any time, and the sync must then drop it too. The table's comment tells the early
-// parts from those of the user, until a plan replaces it.
+// parts from the user's parts, until a plan replaces it.
 
 const (
 	// earlyComment begins the comment. The quoted names of the generated columns and the checks follow.

@@ -13,7 +13,7 @@ import (
 )
 
 // compareObjects compares views, routines, triggers, events and all rights. The rights on an object follow it at once,
-// since a view on it may need those of its definer.
+// since a view on it may need the rights of its definer.
 func (p *planner) compareObjects() {
 	for _, wanted := range p.source.listed {
 		p.matched[p.target.find(p.place(wanted.objectID))] = true
@@ -59,7 +59,7 @@ func (p *planner) visit(wanted *object) bool {
 		return arrives
 	}
 
-	p.arrives[wanted.objectID] = true // a name may only look like that of a view, which makes a cycle
+	p.arrives[wanted.objectID] = true // a name may only look like the name of a view, which makes a cycle
 	existing := p.target.find(p.place(wanted.objectID))
 	arrives := existing != nil
 	switch {
@@ -131,7 +131,7 @@ func (o *object) settings() (lines string) {
 	return lines
 }
 
-// addCreation creates an object in a session like that of its author.
+// addCreation creates an object in a session like its author's session.
 func (p *planner) addCreation(placed *object, exists bool) {
 	quote := sqltext.MySQL.QuoteText
 	settings := fmt.Sprintf("SET character_set_client = %s, collation_connection = %s, sql_mode = %s", quote(placed.charset), quote(placed.collation), quote(placed.mode))

@@ -208,7 +208,7 @@ func (p *planner) addProblem(problem db.Problem) {
 
 func (p *planner) addStep(statement string) { p.Steps = append(p.Steps, db.Step{Statement: statement}) }
 
-// mismatchOf describes two definitions that differ. That of a side without the object is empty.
+// mismatchOf describes two definitions that differ. The definition of a side without the object is empty.
 func mismatchOf(object, source, target string) db.Mismatch {
 	switch {
 	case target == "":

@@ -56,7 +56,7 @@ func (g grant) statement() string {
 }
 
 // isOwnAccount reports whether an account has its rights for the sake of the sync. A user that may write to the source is
-// that of an application too.
+// the user of an application too.
 func (p *planner) isOwnAccount(account string, of objectID) bool {
 	return account == p.target.account || account == p.source.account && !p.source.may("INSERT", of) && !p.source.may("UPDATE", of)
 }

@@ -75,7 +75,7 @@ func isAlike(a, b string) bool {
 	return a == b || essence(binlog.SplitWords(a, "")) == essence(binlog.SplitWords(b, ""))
 }
 
-// isAtObject reports whether a statement expects the name of a table or a routine at a word, and not that of a column.
+// isAtObject reports whether a statement expects the name of a table or a routine at a word, and not the name of a column.
 func isAtObject(words []binlog.Word, i int) bool {
 	after := i + 1
 	if wordAt(words, after).Is(".") {

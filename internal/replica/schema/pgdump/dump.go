@@ -16,7 +16,7 @@ import (
 // Login says how to reach a database.
 type Login struct {
 	URL string
-	// Password replaces that of the URL.
+	// Password replaces the password in the URL.
 	Password string
 }
 
@@ -71,7 +71,7 @@ func (p Program) dumpUnlocked(ctx context.Context, login Login, args []string) (
 	}
 }
 
-// sharedParameters are those of a URL that libpq knows too. It refuses others, such as the settings of a session.
+// sharedParameters are the parameters of a URL that libpq knows too. It refuses others, such as the settings of a session.
 var sharedParameters = []string{
 	"host", "port", "user", "dbname", "service", "connect_timeout", "target_session_attrs", "application_name", "krbsrvname", "channel_binding", "require_auth",
 	"sslmode", "sslrootcert", "sslcert", "sslkey", "sslsni", "sslnegotiation", "ssl_min_protocol_version", "ssl_max_protocol_version",

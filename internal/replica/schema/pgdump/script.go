@@ -15,7 +15,7 @@ type Entry struct {
 	Class, OID uint32
 	// Type is the archive's word, such as "FK CONSTRAINT".
 	Type, Name string
-	// Needs has the entries that must come first. That of a comment or of rights begins with the object's own, if it has one.
+	// Needs has the entries that must come first. For a comment or rights, it begins with the object's own entry, if it has one.
 	Needs []*Entry
 	// Settings has the assignments that say where and how a relation is stored, if they aren't the defaults.
 	Settings []string

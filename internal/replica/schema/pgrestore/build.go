@@ -84,7 +84,7 @@ func (p *plan) buildSteps(borrowers map[*object][]string) (steps []db.Step) {
 	return slices.Concat(steps, p.grantSteps(borrowers), p.forceSteps())
 }
 
-// schemaSQL doesn't use the entries, since those of public depend on the version.
+// schemaSQL doesn't use the entries, since the entries for public depend on the version.
 func (p *plan) schemaSQL(place *object, borrowers []string) []string {
 	statements := p.complete(place)
 	if p.missing[place] {
@@ -208,7 +208,7 @@ func (p *plan) forceSteps() (steps []db.Step) {
 	return steps
 }
 
-// isPlanned reports whether the target lacks an object or has another definition, and can get that of the source.
+// isPlanned reports whether the target lacks an object or has another definition, and can get the source's definition.
 func (p *plan) isPlanned(wanted *object) bool {
 	present := p.present(wanted)
 	return p.obstacles[wanted] == nil && (present == nil || !maps.Equal(wanted.Properties, present.Properties))

@@ -53,7 +53,7 @@ func (p *plan) dropSteps() (steps []db.Step) {
 		}
 	}
 
-	// The names of functions have those of their types, so these keep theirs for longer.
+	// The names of functions have the names of their types, so these keep theirs for longer.
 	var renames []db.Step
 	for _, o := range p.staleInOrder() {
 		if statements := p.removeSQL(o); len(statements) > 0 && shapesValues(o) {

@@ -41,7 +41,7 @@ func (d dump) attached(entry *pgdump.Entry) (whole, part *object) {
 	return d.indexes[names[0]+"."+names[1]], d.indexes[names[2]+"."+names[3]]
 }
 
-// undumpedSQL lists the tables that pg_dump can't lock, and those of mqb.
+// undumpedSQL lists the tables that pg_dump can't lock, and mqb's own tables.
 const undumpedSQL = `SELECT nspname AS schema, relname AS table FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 	WHERE relkind IN ('r', 'p') AND c.oid >= 16384 AND relpersistence <> 't'
 	AND (starts_with(relname, '` + db.OwnPrefix + `') OR NOT has_schema_privilege(n.oid, 'USAGE') OR NOT has_table_privilege(c.oid, 'SELECT'))`

@@ -27,7 +27,7 @@ type plan struct {
 	// obstacles says why the target can't get an object of the source, and unplanned why a difference remains.
 	obstacles map[*object]db.Problems
 	unplanned map[pgschema.Difference]db.Problems
-	// stale has objects of the target, and missing those of the source.
+	// stale has objects of the target, and missing has objects of the source.
 	stale, missing map[*object]bool
 	// altered has the properties that change in place, and regranted is set if the rights do. Both are by the source's object.
 	altered   map[*object][]string

@@ -16,7 +16,7 @@ import (
 // Restorer implements db.Finisher and db.Preparer for db.Handover.IsFull.
 type Restorer struct {
 	pgschema.Source
-	// Side is that of the source.
+	// Side is the source's side.
 	Side  *postgres.Side
 	Cache *Cache
 }

@@ -31,7 +31,7 @@ func grants(o *object, privilege string, grantees ...string) bool {
 	return slices.ContainsFunc(rightsOf(o), func(r right) bool { return r.privilege == privilege && slices.Contains(grantees, r.grantee) })
 }
 
-// limitsOwner reports whether the rights of a table would stop the sync, which has those of the owner.
+// limitsOwner reports whether the rights of a table would stop the sync, which has the owner's rights.
 func limitsOwner(o *object) bool {
 	return o.Kind == pgschema.KindTable && has(o, "rights") &&
 		slices.ContainsFunc([]string{"INSERT", "UPDATE", "DELETE", "TRUNCATE", "TRIGGER"}, func(privilege string) bool { return !grants(o, privilege, toOwner) })

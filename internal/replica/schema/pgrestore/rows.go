@@ -120,7 +120,7 @@ func (p *plan) refreshSteps() (steps []db.Step) {
 	return steps
 }
 
-// extensionSequencesSQL lists those that an extension marks as configuration, and that have been used. The name is that of the extension.
+// extensionSequencesSQL lists the sequences that an extension marks as configuration, and that have been used. Each has the name of its extension.
 const extensionSequencesSQL = `SELECT format('%I.%I', nspname, relname) AS identity, extname AS name FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig)
 	JOIN pg_namespace n ON n.oid = relnamespace
 	WHERE CASE WHEN relkind = 'S' AND has_table_privilege(c.oid, 'SELECT') THEN pg_sequence_last_value(c.oid) IS NOT NULL END`

@@ -9,9 +9,9 @@ import (
 // some versions have is read from j, which is that row as JSON.
 type catalog struct {
 	table, join, where string
-	// class, oid and number are the Address. The defaults are those of the row. Class 0 is for what pg_depend doesn't know.
+	// class, oid and number are the Address. The defaults come from the row. Class 0 is for what pg_depend doesn't know.
 	class, oid, number string
-	// kind and identity replace those of pg_identify_object.
+	// kind and identity replace the results of pg_identify_object.
 	kind, identity, name string
 	// parent is a relation, unless parentClass is set.
 	parent, parentClass string

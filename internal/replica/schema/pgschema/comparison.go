@@ -25,14 +25,14 @@ type Source struct {
 	Listings *Listings
 }
 
-// Session is that of a PostgreSQL target.
+// Session is a session of a PostgreSQL target.
 type Session interface {
 	Conn() *pgx.Conn
 	Resolve(name db.Name) db.Name
 	WrapError(operation string, err error) error
 }
 
-// Comparison has the objects of both sides that a sync is about. Those of the source have the names that they get in the target.
+// Comparison has the objects of both sides that a sync is about. The source's objects have the names that they get in the target.
 type Comparison struct {
 	Source, Target *Inventory
 	Session        Session

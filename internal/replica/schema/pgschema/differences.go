@@ -18,7 +18,7 @@ type Difference struct {
 	Property, Wanted, Found string
 }
 
-// Object returns that of the source, if there is one.
+// Object returns the source's object, if there is one.
 func (d Difference) Object() *Object { return cmp.Or(d.Source, d.Target) }
 
 // Differences returns all of them. If a side lacks an object, its members are left out.

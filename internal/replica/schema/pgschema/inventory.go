@@ -1,4 +1,4 @@
-// Package pgschema compares the schemas of two PostgreSQL databases, and brings that of a sync's target up to date.
+// Package pgschema compares the schemas of two PostgreSQL databases, and brings the schema of a sync's target up to date.
 //
 // Each side is read into an Inventory, with a fixed number of queries. All names in it are qualified and quoted, so that
 // neither the search path nor the keywords of a version change a text. If two texts still differ, the target parses both.
@@ -30,7 +30,7 @@ const (
 	KindRows = "content of table"
 )
 
-// Address is how pg_depend and the archives of pg_dump name an object. Number is that of a column.
+// Address is how pg_depend and the archives of pg_dump name an object. Number is a column's number.
 type Address struct {
 	Class, OID uint32
 	Number     int

@@ -77,7 +77,7 @@ func (m *model) holder(wanted *Object) *Object {
 	return m.relations[relationName(wanted)]
 }
 
-// members returns those of a table or a domain that match, and that are still there.
+// members returns the members of a table or a domain that match, and that are still there.
 func (m *model) members(parent *Object, matches func(*Object) bool) []*Object {
 	return filter(parent.Members, func(member *Object) bool { return m.has(member) && matches(member) })
 }

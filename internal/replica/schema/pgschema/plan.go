@@ -20,7 +20,7 @@ type planner struct {
 	// pending has the statements of the next step, which are one transaction.
 	pending []string
 
-	// tables are those of the source that are synced and that the target has, each after its bases.
+	// tables are the source's tables that are synced and that the target has, each after its bases.
 	tables []*Object
 	// used has their columns, and the types and sequences of these. identities has the sequence of each identity column.
 	used       map[*Object]bool
@@ -140,7 +140,7 @@ func (p *planner) lacksData(wanted *Object) bool {
 	})
 }
 
-// isOutdated reports whether a definition is known to differ, and the target can take that of the source.
+// isOutdated reports whether a definition is known to differ, and the target can take the source's definition.
 func (p *planner) isOutdated(wanted, present *Object, property string) bool {
 	parsed, wasTried := wanted.parsed[property]
 	needsStep := slices.ContainsFunc(wanted.Needs, func(needed *Object) bool { return needed.Kind == KindSequence && p.Target.Find(needed.key) == nil })

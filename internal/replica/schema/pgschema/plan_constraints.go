@@ -9,7 +9,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-// isIndexOrConstraint is true for what this file calls a rule. Those of CREATE RULE are handled like triggers.
+// isIndexOrConstraint is true for what this file calls a rule. Rules from CREATE RULE are handled like triggers.
 func isIndexOrConstraint(object *Object) bool {
 	return object.Kind == KindIndex || object.Kind == KindConstraint || object.Kind == KindDomainConstraint
 }
@@ -42,7 +42,7 @@ func (p *planner) planForeignKeys(wanted, present *Object) {
 	p.reconcile(keys, p.future.members(present, isForeignKey))
 }
 
-// reconcile gives a table or a domain the wanted rules, and returns those of its own that are left over.
+// reconcile gives a table or a domain the wanted rules, and returns its own rules that are left over.
 func (p *planner) reconcile(wanted, present []*Object) []*Object {
 	matches := map[*Object]*Object{}
 	for _, needsName := range []bool{true, false} {

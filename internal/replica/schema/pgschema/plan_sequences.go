@@ -136,7 +136,7 @@ func (p *planner) planIdentity(wanted, present *Object) {
 	p.updateSequence(sequence, added)
 }
 
-// unsetSequences returns those of both sides that get no value.
+// unsetSequences returns the sequences of both sides that get no value.
 func (p *planner) unsetSequences() (mismatches []db.Mismatch) {
 	for _, wanted := range filter(p.Source.Objects, isSequence) {
 		if p.counters[wanted] == nil && p.future.Find(wanted.key) != nil {

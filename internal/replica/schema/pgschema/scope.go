@@ -10,7 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 )
 
-// ownPublication matches those of any sync.
+// ownPublication matches the publications of any sync.
 var ownPublication = regexp.MustCompile(`^mqb_\w+_[a-z2-7]{8}(_inserts)?$`)
 
 // narrow leaves only the objects that both sides should have, under the same names.

@@ -12,7 +12,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/mongodb"
 )
 
-// index is an index other than that of _id.
+// index is an index other than the one on _id.
 type index struct {
 	name       string
 	definition bson.D

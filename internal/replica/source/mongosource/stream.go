@@ -30,7 +30,7 @@ type stream struct {
 	changes *mongo.ChangeStream
 	// openedAt is where changes begins. A token with this time doesn't say that the server has read anything.
 	openedAt clusterTime
-	// from is the position that Follow got, and reached that of the last commit.
+	// from is the position that Follow got, and reached is the position of the last commit.
 	from, reached clusterTime
 	// at is the time of the current change, as a view.
 	at []byte

@@ -14,7 +14,7 @@ var (
 	_ db.RenameStream = (*stream)(nil)
 )
 
-// renamesOf returns those of columns first, since a statement names them in the table as it was.
+// renamesOf returns the renames of columns first, since a statement names them in the table as it was.
 func renamesOf(statement *binlog.Statement) (renames []db.Rename) {
 	if altered := statement.Alteration; altered != nil && len(altered.Renamed) > 0 {
 		columns := map[string]string{}

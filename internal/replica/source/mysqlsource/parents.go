@@ -107,7 +107,7 @@ func (s *stream) describeParent(ctx context.Context, p *parent, tableMap *captur
 			continue
 		}
 
-		// If the type is uncertain and wrong, it differs from that of the child, which is then copied again.
+		// If the type is uncertain and wrong, it differs from the child's type, which is then copied again.
 		column, _, err := s.completeColumn(ctx, &followed{}, present, p.stored, i)
 		if err != nil {
 			return err

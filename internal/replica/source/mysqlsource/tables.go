@@ -95,7 +95,7 @@ func (s *server) keepSynced(listed []capture.Listed) (tables []capture.Listed) {
 	return tables
 }
 
-// listAmong returns those of some tables that still exist.
+// listAmong lists the given tables, if they still exist.
 func (s *server) listAmong(ctx context.Context, tables []*db.Table) (listed []capture.Listed, err error) {
 	isWanted := make(map[binlog.Name]bool, len(tables))
 	for _, table := range tables {

@@ -22,7 +22,7 @@ var _ db.Switcher = (*source)(nil)
 // and lets superusers pass. Neither can expire after mqb has died.
 type fence struct {
 	*source
-	// name is that of the triggers, and of the function's schema. It needs no quotes.
+	// name names the triggers and the function's schema. It needs no quotes.
 	name, follower string
 	// isLeasedSQL is true until the lease of Raise ends, by the clock of the server.
 	isLeasedSQL string

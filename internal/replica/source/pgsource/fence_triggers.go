@@ -13,7 +13,7 @@ import (
 	"github.com/mqbridge/mqb/internal/lib/wait"
 )
 
-// openTablesSQL lists those of the tables $1 and their partitions that lack the trigger $2. A statement fires only the
+// openTablesSQL lists which of the tables $1 and their partitions lack the trigger $2. A statement fires only the
 // triggers of the table that it names. So the parents from which they inherit need one too.
 const openTablesSQL = `WITH RECURSIVE below(oid) AS (SELECT unnest($1::int8[])::oid
 		UNION SELECT inhrelid FROM below JOIN pg_inherits ON inhparent = below.oid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition),

@@ -82,11 +82,11 @@ type adoption struct {
 	// Oldest is the transaction that wrote its oldest row, if it HasRows.
 	Oldest  uint32
 	HasRows bool
-	// HasOlderRows means that a row is no newer than the attachment or lies before those of Oldest, or that the role can't tell.
+	// HasOlderRows means that a row is no newer than the attachment or lies before the rows of Oldest, or that the role can't tell.
 	HasOlderRows bool
 }
 
-// adoptionSQL needs the name of a table. A negative age is that of a very old transaction.
+// adoptionSQL needs the name of a table. A negative age means a very old transaction.
 const adoptionSQL = `WITH RECURSIVE up AS (SELECT inhparent, xmin FROM pg_inherits WHERE inhrelid = $1::int8::oid
 		UNION ALL SELECT i.inhparent, i.xmin FROM up JOIN pg_inherits i ON i.inhrelid = up.inhparent)
 	SELECT r.xmin::text::int8 AS oldest, r.xmin IS NOT NULL AS hasrows,

@@ -24,14 +24,14 @@ type snapshot struct {
 type moment struct {
 	view   db.View
 	tables []*db.Table
-	// relations is by the OID of a table, and sizes by that of a leaf.
+	// relations is by the OID of a table, and sizes by the OID of a leaf.
 	relations map[uint32]*postgres.Relation
 	sizes     map[uint32]leafSize
 }
 
 const beginSnapshot = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; "
 
-// briefLockWait bounds the wait for locks that NOWAIT doesn't cover, such as those of indexes. A session that waits while
+// briefLockWait bounds the wait for locks that NOWAIT doesn't cover, such as locks on indexes. A session that waits while
 // holding a lock can be part of a deadlock, and the server may choose the application as its victim.
 const briefLockWait = "'100ms'"
 

@@ -30,7 +30,7 @@ type snapshotRows struct {
 	part     db.Range
 	view     db.View
 
-	// format is that of COPY, or "" for single values.
+	// format is the format of COPY, or "" for single values.
 	format string
 	queue  *relay.Queue
 	guard  *guard

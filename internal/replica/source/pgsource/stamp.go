@@ -86,7 +86,7 @@ func (s *stamper) read(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// readStampAfter waits for those of some transactions that have altered tables. The server streams a commit before
+// readStampAfter waits for the given transactions, if they have altered tables. The server streams a commit before
 // it shows it, and keeps the locks until it does.
 func readStampAfter(ctx context.Context, conn *pgx.Conn, transactions []uint32) (stamp string, seen *view, err error) {
 	var text db.View

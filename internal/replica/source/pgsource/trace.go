@@ -166,7 +166,7 @@ func (t *trace) checkLeaf(sent *logged) (doubt string) {
 		return partitionDropped + " before the sync had read its changes"
 	}
 
-	// A row can have a later id than the attacher and still be older, for example that of a savepoint. So the log must
+	// A row can have a later id than the attacher and still be older, for example the id of a savepoint. So the log must
 	// show the writer of the first row.
 	if found, ok := t.adopted[oid]; ok && found.Oldest == sent.transaction {
 		delete(t.adopted, oid)

@@ -58,7 +58,7 @@ func awaitLoggedCommits(ctx context.Context, conn *pgx.Conn, tables []*db.Table)
 }
 
 // awaitStandbys waits for the replay of all earlier commits, which is the most that a writer can wait for. A remote log
-// would take minutes for that. There it waits for the flush, and then for those of the writers that have asked for more.
+// would take minutes for that. There it waits for the flush, and then for the writers that have asked for more.
 func awaitStandbys(ctx context.Context, conn *pgx.Conn, writers []string) error {
 	provider, err := postgres.FindProvider(ctx, conn)
 	if err != nil {

@@ -27,7 +27,7 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-// The columns that each table has besides those of the source.
+// The columns that each table has besides the source's columns.
 const (
 	versionColumn = db.OwnPrefix + "version"
 	deletedColumn = db.OwnPrefix + "deleted"
@@ -76,7 +76,7 @@ func New(options db.Options) (db.Target, error) {
 	return &target{
 		options:  options,
 		database: cmp.Or(strings.Trim(parsed.Path, "/"), "default"),
-		// All statements name their database. That of a request must exist, and this one always does.
+		// All statements name their database. The database of a request must exist, and this one always does.
 		client: clickhouse.Client{Transport: connections.Transport, Address: address.String(), User: parsed.User.Username(), Password: password, Database: "system"}.
 			Guarded(cmp.Or(options.Log, slog.Default()), clickhouse.ReadSafeguards(), writeSafeguards(), wholeResults()),
 	}, nil

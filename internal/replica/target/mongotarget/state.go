@@ -19,7 +19,7 @@ import (
 // stateDocument is a document of the state collection. Its _id is SYNC/term, SYNC/item/NAME or SYNC/session/ID.
 //
 // A transaction fences only by what it writes, and two that write the same document conflict. So each session
-// has a document of its own, which all its transactions change. A claim deletes those of earlier terms.
+// has a document of its own, which all its transactions change. A claim deletes the documents of earlier terms.
 type stateDocument struct {
 	ID    string `bson:"_id"`
 	Term  int64  `bson:"term,omitempty"`

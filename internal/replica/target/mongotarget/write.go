@@ -124,7 +124,7 @@ func (s *session) flush(ctx context.Context) error {
 // conflictTries bounds how often a transaction is repeated after a conflict with another writer.
 const conflictTries = 10
 
-// transact commits the pending writes, and those of a function. The driver's own loop would keep waiting for a
+// transact commits the pending writes, and the writes of a function. The driver's own loop would keep waiting for a
 // commit after ctx has ended.
 func (s *session) transact(ctx context.Context, last func(context.Context) error) error {
 	batches := s.pending.batches

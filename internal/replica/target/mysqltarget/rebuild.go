@@ -90,7 +90,7 @@ func (b *ddlBuilder) swapTables(name, aside, successor db.Name) string {
 	return fmt.Sprintf("RENAME TABLE %s TO %s, %s TO %[1]s", b.QuotePlaced(name), b.QuotePlaced(aside), b.QuotePlaced(successor))
 }
 
-// matchRetyped compares a key with that of its former type, in a way that can use an index and never fails.
+// matchRetyped compares a key with the key in its former type, in a way that can use an index and never fails.
 func matchRetyped(former *sqltarget.Column, copied db.Column) string {
 	isNumber := func(typ message.Type) bool { return typ == message.TypeInt || typ == message.TypeDecimal }
 	text, other, details := "copied."+former.Quoted, "former."+former.Quoted, copied.Details

@@ -138,7 +138,7 @@ func (c *checker) checkRights(ctx context.Context, tables []db.Placement, found 
 	return nil
 }
 
-// missingCollationsSQL returns those of the collations $3 that are missing, and whose tables have yet to be created.
+// missingCollationsSQL returns the collations in $3 that are missing, and whose tables have yet to be created.
 const missingCollationsSQL = `SELECT DISTINCT wanted FROM unnest($1::text[], $2::text[], $3::text[]) u(schema, name, wanted)
 	WHERE wanted NOT IN (SELECT format('%I.%I', collnamespace::regnamespace::text, collname) FROM pg_collation)
 	AND NOT EXISTS (SELECT FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = schema AND relname = name::name) ORDER BY 1`

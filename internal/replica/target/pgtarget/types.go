@@ -23,7 +23,7 @@ func typeOf(from *db.Table, column int) string {
 	return native
 }
 
-// formattedTypes turn the names that postgres.TypeOf uses into those of the catalog.
+// formattedTypes turn the names that postgres.TypeOf uses into the catalog's names.
 var formattedTypes = strings.NewReplacer("character varying", "varchar", "bit varying", "varbit", " without time zone", "")
 
 func (s *session) Holds(from *db.Table, column int, existing *db.Column) bool {
