@@ -22,7 +22,6 @@ var floors = [][]string{
 	{"db"},
 	{"lease"},
 	{"checkpoint", "flow/outage", "resume"},
-	{"db/*/capture"},
 	{"replica", "security/crypt", "tracing", "typed"},
 	{"connectors", "middleware"},
 	{"actors"},
