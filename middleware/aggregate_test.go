@@ -46,6 +46,10 @@ func TestAggregates(t *testing.T) {
 			continue
 		}
 
+		if b.Len() != len(want) {
+			t.Fatalf("%s: got %d messages, want %d", config, b.Len(), len(want))
+		}
+
 		for i := range b.Len() {
 			_, got, _ := strings.Cut(string(b.Payload(i)), `,"s":`)
 			if got = strings.TrimSuffix(got, "}"); !sameNumbers(got, want[i]) {

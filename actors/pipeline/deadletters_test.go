@@ -243,9 +243,9 @@ func TestLettersOfAPartThatAnotherOwnerPromisedAreThereBeforeThePart(t *testing.
 			t.Fatalf("%v, record %+v", err, w.record())
 		}
 
-		x := &dlqWriter{}
+		x, published := &dlqWriter{}, 0
 		w.onPublish = func() error {
-			if !sameSet(x.letters, "3") {
+			if published++; !sameSet(x.letters, "3") {
 				t.Errorf("published after the letters %v", x.letters)
 			}
 
@@ -253,8 +253,8 @@ func TestLettersOfAPartThatAnotherOwnerPromisedAreThereBeforeThePart(t *testing.
 		}
 		l = w.claim(part)
 		l.dlq(x)
-		if _, err := l.run(t.Context(), reads(l.from(), 10, 10)); err != nil {
-			t.Fatal(err)
+		if _, err := l.run(t.Context(), reads(l.from(), 10, 10)); err != nil || published == 0 {
+			t.Fatalf("%v after %d parts", err, published)
 		}
 
 		w.at(10)
@@ -271,15 +271,18 @@ func TestALetterIsNotLostWhenAPartEndsInsideItsBatch(t *testing.T) {
 		x := &dlqWriter{}
 		l := w.claim(part)
 		l.dlq(x)
+		checks := 0
 		w.onPublish = func() error {
-			if n, _ := w.record().Position.Number(); n > 1 && !slices.Contains(x.letters, "1") {
-				t.Errorf("position %d, letter 1 not written", n)
+			if n, _ := w.record().Position.Number(); n > 1 {
+				if checks++; !slices.Contains(x.letters, "1") {
+					t.Errorf("position %d, letter 1 not written", n)
+				}
 			}
 
 			return nil
 		}
-		if _, err := l.run(t.Context(), reads(0, 20, 20)); err != nil {
-			t.Fatal(err)
+		if _, err := l.run(t.Context(), reads(0, 20, 20)); err != nil || checks == 0 {
+			t.Fatalf("%v after %d parts beyond the letter", err, checks)
 		}
 
 		w.once(20, 1, 18)

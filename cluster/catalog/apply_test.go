@@ -51,7 +51,12 @@ func applyMany(t *testing.T, delay time.Duration) []Result {
 func TestApplyOf500RoutesEndsInTimeOnSlowDisks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		for i, result := range applyMany(t, 600*time.Millisecond) {
+		results := applyMany(t, 600*time.Millisecond)
+		if len(results) != 500 {
+			t.Fatalf("got %d results", len(results))
+		}
+
+		for i, result := range results {
 			if result.Outcome != Created || result.Route != fmt.Sprintf("r%03d", i) {
 				t.Fatalf("result %d: %+v", i, result)
 			}

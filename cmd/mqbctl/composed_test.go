@@ -251,14 +251,18 @@ func TestARequestThatFailsDoesNotRepeatThoseBeforeIt(t *testing.T) {
 func TestTwoRequestsForARecordHaveDifferentKeys(t *testing.T) {
 	c := newComposedRoute(t)
 	var keys sync.Map
+	var distinct atomic.Int64
 	service := c.echo(func(r *http.Request, _ string) int {
-		if _, repeated := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), true); repeated {
-			t.Error("the second request looks like a repeat of the first")
+		if _, repeated := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), true); !repeated {
+			distinct.Add(1)
 		}
 
 		return http.StatusOK
 	})
 	c.run(1, "request: {to: {"+service+"}, forward_to: {request: {to: {"+service+"}, forward_to: {}}}}")
+	if distinct.Load() != 2 {
+		t.Errorf("the two requests have %d keys", distinct.Load())
+	}
 }
 
 func TestTopShowsTheRateOfEachOutput(t *testing.T) {

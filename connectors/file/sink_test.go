@@ -107,7 +107,12 @@ func TestFramedBlockOfJSONIsWrittenAsItStands(t *testing.T) {
 	must(t, w.Stage(t.Context(), b, 0, 2))
 	must(t, w.Stage(t.Context(), b, 2, 3))
 	must(t, w.Publish(t.Context(), seal(t, w, 0, 3)))
-	for _, got := range objects(t, dir) {
+	parts := objects(t, dir)
+	if len(parts) != 1 {
+		t.Fatalf("want one part: %q", parts)
+	}
+
+	for _, got := range parts {
 		if got != "{\"a\":\"1\",\"b\":\"x\"}\n{\"a\":\"2\",\"b\":\"y\\n\"}\n{\"a\":\"3\",\"b\":\"z\"}\n" {
 			t.Fatalf("%q", got)
 		}

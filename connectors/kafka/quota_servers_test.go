@@ -100,7 +100,11 @@ func TestAQuotaIsShownAndRestartsNothing(t *testing.T) {
 		awaitStatus(r.name, `"written": 2`)
 	}
 
-	log, _ := os.ReadFile(logFile.Name())
+	log, err := os.ReadFile(logFile.Name())
+	if err != nil || !strings.Contains(string(log), "route=") {
+		t.Fatalf("the log names no route (%v): %s", err, log)
+	}
+
 	for line := range strings.Lines(string(log)) {
 		if strings.Contains(line, "route=") && !strings.Contains(line, "level=INFO") && !strings.Contains(line, "the brokers throttle") {
 			t.Error(line)

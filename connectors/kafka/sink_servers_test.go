@@ -388,7 +388,12 @@ func TestAKeyStaysInThePartitionWhereLibrdkafkaPutIt(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, r := range consume(t, b, topic) {
+		written := consume(t, b, topic)
+		if len(written) != in.Len() {
+			t.Fatalf("%d of %d records have arrived", len(written), in.Len())
+		}
+
+		for _, r := range written {
 			if r.Partition != c.want[string(r.Key)] {
 				t.Errorf("%s is in partition %d, want %d", r.Key, r.Partition, c.want[string(r.Key)])
 			}

@@ -62,7 +62,12 @@ func TestHostileTextComesBackAsItWas(t *testing.T) {
 				}
 
 				for _, column := range []string{"a", "b", "c"} {
-					for i, got := range selectRows(t, db.open(t), "SELECT "+column+" FROM t ORDER BY id") {
+					stored := selectRows(t, db.open(t), "SELECT "+column+" FROM t ORDER BY id")
+					if len(stored) != len(texts) {
+						t.Fatalf("%s: %d of %d rows have arrived", name, len(stored), len(texts))
+					}
+
+					for i, got := range stored {
 						if string(got) != texts[i] {
 							t.Fatalf("%s, column %s: %q, want %q", name, column, got, texts[i])
 						}

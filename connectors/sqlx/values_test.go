@@ -197,7 +197,12 @@ func TestSQLiteStoresEachDoubleWithAllItsBits(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for i, text := range selectRows(t, db.open(t), "SELECT f FROM t ORDER BY rowid") {
+	stored := selectRows(t, db.open(t), "SELECT f FROM t ORDER BY rowid")
+	if len(stored) != len(numbers) {
+		t.Fatalf("%d of %d numbers have arrived", len(stored), len(numbers))
+	}
+
+	for i, text := range stored {
 		if got, _ := strconv.ParseFloat(string(text), 64); got != numbers[i] {
 			t.Fatalf("%v became %v", numbers[i], got)
 		}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
@@ -280,17 +281,22 @@ func TestPostgresCopyAppearsOnlyAfterTheRowsThatItHasFetched(t *testing.T) {
 	write := sync.OnceFunc(func() {
 		p.inSource("UPDATE t SET b = '' WHERE id = 101", "UPDATE t SET a = 'later', b = repeat('y', 10000)")
 	})
+
+	var checks atomic.Int64
 	err := p.with(func(s *replica.Sync) error {
 		s.Source = busySource{s.Source, s.Source.(db.Surveyor), write}
 		return s.Run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) {
 			if harness.PostgresValue[bool](t, p.TargetURL, "SELECT to_regclass('t') IS NOT NULL") {
+				checks.Add(1)
 				p.wantInTarget("SELECT count(DISTINCT a) FROM t", "1")
 			}
 		}})
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || checks.Load() == 0 {
+		t.Fatalf("the run ended with %v, after %d commits that showed the table", err, checks.Load())
 	}
+
+	p.wantInTarget("SELECT DISTINCT a FROM t", "later")
 }
 
 //tier:soak

@@ -153,10 +153,7 @@ func TestPostgresTablesThatWereReplacedTogetherAppearTogether(t *testing.T) {
 	p.drain()
 
 	p.inSource("DROP TABLE a, b;" + fmt.Sprintf(tables, 2))
-	err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) { p.wantInTarget("SELECT a.id - b.id FROM a, b", "0") }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	p.drainKeeping("SELECT a.id - b.id FROM a, b", "0")
 
 	p.wantInTarget("SELECT id FROM b", "2")
 	p.wantCopiesAgain(2)

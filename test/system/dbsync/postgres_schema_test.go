@@ -109,10 +109,7 @@ func TestPostgresOthersWaitForATableThatIsCopiedAgain(t *testing.T) {
 	p := newPostgresPair(t, "CREATE TABLE a (id int PRIMARY KEY, v int); CREATE TABLE b (LIKE a INCLUDING ALL); INSERT INTO a VALUES (1, 1); INSERT INTO b VALUES (1, 1)")
 	p.drain()
 	p.inSource("ALTER TABLE a ALTER v TYPE int USING v * 2; UPDATE b SET v = v * 2; UPDATE a SET v = v", "UPDATE a SET v = v + 1; UPDATE b SET v = v + 1")
-	err := p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) { p.wantInTarget("SELECT a.v - b.v FROM a, b", "0") }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	p.drainKeeping("SELECT a.v - b.v FROM a, b", "0")
 
 	p.wantInTarget("SELECT v FROM a", "3")
 }

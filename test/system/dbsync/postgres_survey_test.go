@@ -5,6 +5,7 @@ package dbsync
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -14,11 +15,16 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// drainKeeping checks a query in the target after each commit.
+// drainKeeping checks a query in the target after each commit, and fails if there is none.
 func (p *pair) drainKeeping(query, want string) {
 	p.t.Helper()
-	if err := p.run(p.t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) { p.wantInTarget(query, want) }}); err != nil {
-		p.t.Fatal(err)
+	var commits atomic.Int64
+	err := p.run(p.t.Context(), replica.Job{Drains: true, OnCommit: func(int64, db.Position) {
+		commits.Add(1)
+		p.wantInTarget(query, want)
+	}})
+	if err != nil || commits.Load() == 0 {
+		p.t.Fatalf("the run ended with %v, after %d commits", err, commits.Load())
 	}
 }
 

@@ -45,13 +45,15 @@ func TestOthersWaitForATableThatAppearedJustBeforeACrash(t *testing.T) {
 		}
 
 		p.inSource("UPDATE a SET v = 2; UPDATE b SET v = 2")
+		checks := 0
 		err = p.run(t.Context(), replica.Job{Drains: true, OnCommit: func(_ int64, position db.Position) {
 			if position != "" { // the owner's connection is not for the goroutines of a copy
+				checks++
 				p.wantLines("SELECT a.v - b.v FROM a, b", "0")
 			}
 		}})
-		if err != nil {
-			t.Fatal(err)
+		if err != nil || checks == 0 {
+			t.Fatalf("the run ended with %v, after %d commits", err, checks)
 		}
 
 		p.wantLines("SELECT v FROM b", "2")

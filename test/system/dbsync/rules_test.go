@@ -152,14 +152,16 @@ func TestRulesLetARowWithALargeValueEnterAFilter(t *testing.T) {
 
 // drainWithChange calls a function after the first range of a copy, and before the second.
 func (p *pair) drainWithChange(change func()) {
-	p.Connections, p.RangeRows, change = 1, 100, sync.OnceFunc(change)
+	hasChanged := false
+	p.Connections, p.RangeRows = 1, 100
+	changeOnce := sync.OnceFunc(func() { change(); hasChanged = true })
 	err := p.run(p.t.Context(), replica.Job{Drains: true, OnCommit: func(rows int64, position db.Position) {
 		if rows > 0 && position == "" {
-			change()
+			changeOnce()
 		}
 	}})
-	if err != nil {
-		p.t.Fatal(err)
+	if err != nil || !hasChanged {
+		p.t.Fatalf("the run ended with %v; it has copied a range: %t", err, hasChanged)
 	}
 }
 

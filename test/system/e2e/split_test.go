@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidwall/gjson"
@@ -47,8 +48,10 @@ func (r splitRig) run(routes string) (string, error) {
 func TestEachElementHasItsOwnIDInRequestsAndEnvelopes(t *testing.T) {
 	t.Parallel()
 	var keys sync.Map
+	var requests atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
+		requests.Add(1)
 		if first, isRepeat := keys.LoadOrStore(r.Header.Get("Idempotency-Key"), body); isRepeat {
 			t.Errorf("%s and %s have one key", first, body)
 		}
@@ -70,7 +73,7 @@ func TestEachElementHasItsOwnIDInRequestsAndEnvelopes(t *testing.T) {
 		ids[id.Str] = true
 	}
 
-	if len(ids) != 3 {
-		t.Errorf("want three ids in %s", envelopes)
+	if len(ids) != 3 || requests.Load() != 3 {
+		t.Errorf("got %d requests, want three, and three ids in %s", requests.Load(), envelopes)
 	}
 }

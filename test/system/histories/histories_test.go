@@ -205,7 +205,7 @@ func distribute[T any](stages []stage, jobs []T, work func(stage, T)) {
 }
 
 func summarize(t *testing.T, histories []*history) {
-	var passed, steps, refused, views, stopped, compared int
+	var passed, steps, refused, views, routes, stopped, compared int
 
 	for _, history := range histories {
 		result := history.result
@@ -215,7 +215,7 @@ func summarize(t *testing.T, histories []*history) {
 		}
 
 		if result.route != nil {
-			compared += result.route.compared
+			routes, compared = routes+1, compared+result.route.compared
 			if result.route.hasStopped {
 				stopped++
 			}
@@ -224,6 +224,11 @@ func summarize(t *testing.T, histories []*history) {
 
 	t.Logf("%d of %d histories pass; steps: %d, and %d refused; views: %d; routes that stopped: %d; equal tables of routes: %d",
 		passed, len(histories), steps, refused, views, stopped, compared)
+
+	// A single history may be too short for either.
+	if len(histories) > 1 && (views == 0 || routes > 0 && compared == 0) {
+		t.Error("the judges have seen no view of a target, or no table of a route")
+	}
 }
 
 func groupFailures(histories []*history) (groups [][]*history) {

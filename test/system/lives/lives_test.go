@@ -22,6 +22,9 @@ func TestMain(m *testing.M) {
 // fixedSeeds have recreated topics, a crash, a fail-back after compaction, a cluster, and a gap after a rehearsal.
 var fixedSeeds = []uint64{2, 9, 17, 24, 63}
 
+// fixedCounts must occur with fixedSeeds, however the brokers time their deletions.
+var fixedCounts = []string{"event: recreate source", "event: crash", "verdict: from a cluster", "verdict: whole", "verdict: not whole"}
+
 // longRun is the number of histories in which each event and each verdict must occur.
 const longRun = 100
 
@@ -33,11 +36,12 @@ func TestLives(t *testing.T) {
 	source, target := startBroker(t), startBroker(t)
 
 	counts := &tally{counts: map[string]int{}}
-	t.Cleanup(func() { counts.report(t, len(seeds) >= longRun) })
+	t.Cleanup(func() { counts.report(t, seeds) })
 
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
+			counts.add("histories")
 			drawn := drawHistory(seed)
 			l := newLife(t, drawn, connect(t, source), connect(t, target), counts)
 			t.Cleanup(func() {
@@ -89,13 +93,21 @@ func (c *tally) add(what string) {
 	c.counts[what]++
 }
 
-func (c *tally) report(t *testing.T, needsAll bool) {
+func (c *tally) report(t *testing.T, seeds []uint64) {
 	for _, what := range slices.Sorted(maps.Keys(c.counts)) {
 		t.Logf("%5d  %s", c.counts[what], what)
 	}
 
-	for _, what := range expectedCounts() {
-		if needsAll && c.counts[what] == 0 {
+	var expected []string
+	switch played := c.counts["histories"]; { // -run may select some
+	case played >= longRun:
+		expected = expectedCounts()
+	case played == len(seeds) && slices.Equal(seeds, fixedSeeds):
+		expected = fixedCounts
+	}
+
+	for _, what := range expected {
+		if c.counts[what] == 0 {
 			t.Errorf("no history had this: %s", what)
 		}
 	}

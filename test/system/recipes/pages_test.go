@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/mqbridge/mqb/test/fleet/fleettest"
 )
 
 func TestEachRecipeHasATestThatKillsTheProgram(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob(filepath.Join(pagesDir, "*.md"))
-	fleettest.Must(t, err)
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("no pages in %s: %v", pagesDir, err)
+	}
 
 	for _, page := range pages {
 		name := strings.TrimSuffix(filepath.Base(page), ".md")

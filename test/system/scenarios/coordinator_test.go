@@ -33,7 +33,10 @@ func await(t *testing.T, duration time.Duration) {
 func leases(t *testing.T, cluster *fleet.Fleet) fleet.Leases {
 	t.Helper()
 	list, err := cluster.Leases(t.Context())
-	fleettest.Must(t, err)
+	if err != nil || len(list) == 0 {
+		t.Fatalf("no leases: %v", err)
+	}
+
 	return list
 }
 

@@ -28,17 +28,20 @@ func TestExportHistories(t *testing.T) {
 		seeds = append(seeds, first+i)
 	}
 
-	rows, skipped := 0, map[exports.Rule]int{}
+	played, rows, skipped := 0, 0, map[exports.Rule]int{}
 	for _, seed := range seeds {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			h := newExportHistory(t, seed)
 			h.play()
-			rows += h.committed
+			played, rows = played+1, rows+h.committed
 			h.judge.CountSkipped(skipped)
 		})
 	}
 
 	t.Logf("%d rows arrived; files whose first rows were skipped by a rule: %v", rows, skipped)
+	if played > 1 && rows == 0 {
+		t.Error("no row has arrived")
+	}
 }
 
 // exportHistory is a folder of exports, and a node that follows it or runs with exit_on_empty.

@@ -26,14 +26,10 @@ func TestFetchingRowsWithGapsDoesNotScanTheTable(t *testing.T) {
 			ids = append(ids, gaps*200+n)
 		}
 
-		var step string
-		err := store.each(t.Context(), []any{new(int), new(int), new(int), &step}, func() {
-			if strings.HasPrefix(step, "SCAN") {
-				t.Errorf("the plan for ids with %d gaps has %s", gaps, step)
-			}
-		}, "EXPLAIN QUERY PLAN "+store.fetchQuery(ids))
-		if err != nil {
-			t.Fatal(err)
+		var step, plan string
+		err := store.each(t.Context(), []any{new(int), new(int), new(int), &step}, func() { plan += "\n" + step }, "EXPLAIN QUERY PLAN "+store.fetchQuery(ids))
+		if err != nil || strings.Contains(plan, "\nSCAN") || !strings.Contains(plan, "\nSEARCH") {
+			t.Errorf("the plan for ids with %d gaps (%v):%s", gaps, err, plan)
 		}
 	}
 }

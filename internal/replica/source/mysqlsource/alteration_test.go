@@ -130,17 +130,20 @@ func TestFillIsWhatTheOldRowsHave(t *testing.T) {
 		d.exec("ALTER TABLE t ADD (" + strings.Join(added, ", ") + ")")
 		f.catchUp()
 
-		snapshot := d.snapshot()
+		snapshot, compared := d.snapshot(), 0
 		d.check(snapshot.Rows(snapshot.Tables()[0], "").Each(t.Context(), func(row db.Row) error {
 			for i, column := range f.versions["t"].Columns[1:] {
 				fill, value := spellRow(db.Row{column.Fill}), spellRow(row[i+1:i+2])
-				if column.HasFill != (i < len(provenFills)) || column.HasFill && fill != value {
+				if compared++; column.HasFill != (i < len(provenFills)) || column.HasFill && fill != value {
 					t.Errorf("%s: the fill is %s (%v), and the row has %s", definitions[i], fill, column.HasFill, value)
 				}
 			}
 
 			return nil
 		}))
+		if compared != len(definitions) {
+			t.Errorf("%d of %d columns were compared", compared, len(definitions))
+		}
 	})
 }
 
