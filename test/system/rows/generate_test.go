@@ -31,7 +31,8 @@ type table struct {
 	batchSize   int
 	// The changes before the first run of the routes, during it, and before the second run.
 	before, during, between []change
-	// unfit has the rows with a value that an output may refuse. They are never updated.
+	// unfit has the rows with a value that an output may refuse. They are never updated, and the value is never in the key.
+	// TestWhatTheRandomTablesLeaveOut pins both.
 	unfit map[int]unfitValue
 }
 
@@ -70,6 +71,7 @@ type generator struct {
 	large   *column
 	lastRow int
 	// hasNulls is false while the first rows of a collection are made, since outputs take their types from them.
+	// TestInferredTypesAreCorrectedByLateRows pins a column that begins without values.
 	hasNulls bool
 }
 
@@ -159,6 +161,7 @@ func tableOfAllValues(name string, source *system, outputs []output) *table {
 		}
 
 		// Such values in the first rows would widen the created columns, which the page of types shows.
+		// TestWhatTheRandomTablesLeaveOut pins that.
 		if changes == &g.before && source.product&(sqlite|clickHouse) != 0 {
 			continue
 		}
@@ -192,6 +195,7 @@ func randomTable(r *rand.Rand, name string, in input, outputs []output) *table {
 		g.before = append(g.before, g.randomInsert())
 	}
 
+	// These tables of ClickHouse only append. TestChangesEndAsAFreshCopy sends changes to those that replace rows.
 	onlyInserts := !in.readsChanges || slices.ContainsFunc(outputs, func(out output) bool { return out.system.product == clickHouse })
 	if in.readsChanges && r.IntN(3) == 0 {
 		g.during = g.randomChanges(onlyInserts)
@@ -204,7 +208,7 @@ func randomTable(r *rand.Rand, name string, in input, outputs []output) *table {
 
 func (g *generator) addRandomColumns() {
 	keyTypes := slices.DeleteFunc(slices.Clone(g.source.types), func(typ *columnType) bool {
-		// In MongoDB, an array can't identify a document.
+		// In MongoDB, an array can't identify a document, as TestWhatTheRandomTablesLeaveOut pins.
 		hasArrays := typ.name == "jsonb" || strings.HasSuffix(typ.name, "[]")
 		return !typ.canBeKey || hasArrays && g.others&mongoDB != 0
 	})

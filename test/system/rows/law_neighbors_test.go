@@ -35,6 +35,7 @@ func (n *neighborhood) drawTable(t *testing.T, trait string) (r *lawRoute, outpu
 	r.operation = strings.TrimSuffix(n.source.changeInput, "_cdc") + ".operation"
 
 	steps := []settings{}
+	// TestWhatTheJudgeOfFreshCopiesExcuses pins filters on such tables.
 	if n.omitsValues() {
 		r.fields, steps = fieldsWhere(r.fields, func(f field) bool { return f.name != "body" }), append(steps, settings{"drop": []string{"body"}})
 	}

@@ -11,7 +11,11 @@ import (
 )
 
 // reachesOthers is in the warning of a route that can't tell its own rows from those of others.
+// TestARouteThatAnnouncesItDeletesTheRowOfAnother pins what such a route does.
 const reachesOthers = "even if other writers have stored them"
+
+// mayReachOthers counts these routes.
+const mayReachOthers = "announced to reach others"
 
 // Two judges look at routes whose tables have other rows too. The first wants the route's own rows, as in a fresh
 // copy. The second wants all rows that the route didn't write untouched, unless it has announced otherwise.
@@ -128,7 +132,9 @@ func (n *neighborhood) run(t *testing.T, counts *tally) {
 
 	for _, r := range slices.Concat(n.turns[:]...) {
 		if r.expect != nil {
-			counts.add(append(r.traits, "routes", fmt.Sprint("announced to reach others: ", start.hasWarned(r.route, reachesOthers)))...)
+			if counts.add(append(r.traits, "routes")...); start.hasWarned(r.route, reachesOthers) {
+				counts.add(mayReachOthers)
+			}
 		}
 	}
 

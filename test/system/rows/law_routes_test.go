@@ -21,6 +21,7 @@ type lawRoute struct {
 	replicas  []*replica
 	// isExplained means that explain names a condition for the right rows.
 	isExplained bool
+	explanation string
 	traits      []string
 }
 
@@ -39,6 +40,8 @@ func drawRoute(t *testing.T, h *history, name string, stores []store) *lawRoute 
 	}
 
 	last := &r.capture
+
+	// TestChangesOfMongoDBPassATopic has the source that this leaves out.
 	if h.source != mongoSystem && h.oneIn(4) {
 		path := filepath.Join(t.TempDir(), "topic.jsonl")
 		output := settings{"file": settings{"path": path, "fsync": "off"}}
@@ -55,6 +58,7 @@ func drawRoute(t *testing.T, h *history, name string, stores []store) *lawRoute 
 }
 
 // drawRelay returns the steps before a topic, those that encode its messages, and those that decode them.
+// Only Debezium's format can follow a filter: TestWhatTheJudgeOfFreshCopiesExcuses pins one before metadata.
 func (r *lawRoute) drawRelay() (before, encode, decode []settings) {
 	if r.oneIn(3) || !r.takesWholeRows() {
 		r.isRelayed, r.traits = true, append(r.traits, "through metadata")
@@ -103,7 +107,8 @@ func (r *lawRoute) drawLeg(t *testing.T, stores []store, conditions ...string) s
 	return endpoint
 }
 
-// addReplicas adds one replica, or an index for each tenant.
+// addReplicas adds one replica, or an index for each tenant. Such indexes can't follow a truncate, as
+// TestOnTruncateIsRefusedIfItCannotWork pins.
 func (r *lawRoute) addReplicas(t *testing.T, to store) (endpoint settings) {
 	add := func(name string, conditions ...string) settings {
 		added := &replica{name: name, query: r.query(conditions...), fields: r.fields}

@@ -26,7 +26,8 @@ func namesOf(fields []field) []string {
 func keyOf(fields []field) []field { return fieldsWhere(fields, func(f field) bool { return f.isKey }) }
 
 // view is the SELECT that does what the steps of a route do. Each method that draws a step also changes the
-// view. It returns nil if no field suits the step.
+// view. It returns nil if no field suits the step. No step drops a key, or gives two rows the same one:
+// TestWhatTheJudgeOfFreshCopiesExcuses pins those routes.
 type view struct {
 	*history
 	fields     []field
@@ -35,6 +36,7 @@ type view struct {
 	// isCareful avoids what needs whole rows. Otherwise most routes of some tables would only stop.
 	isCareful bool
 	// isRelayed means that only metadata tells the operation. A mapping then can't clear a field that has left its JSON.
+	// TestWhatTheJudgeOfFreshCopiesExcuses pins what these two avoid.
 	isRelayed bool
 }
 
@@ -81,7 +83,8 @@ func (v *view) canRead(f field) bool { return !v.isCareful || !strings.Contains(
 // takesWholeRows reports whether the route may have something that needs all values of each row.
 func (v *view) takesWholeRows() bool { return len(fieldsWhere(v.fields, v.canRead)) == len(v.fields) }
 
-// condition returns an expression and its SQL.
+// condition returns an expression and its SQL. Only a single comparison may meet a null; TestWhatTheJudgeOfFreshCopiesExcuses
+// pins the other case.
 func (v *view) condition() (expression, sql string) {
 	if !v.oneIn(4) {
 		return v.comparison(true)

@@ -126,7 +126,7 @@ func runHistory(t *testing.T, h *history, stores []store, counts *tally) {
 	}
 }
 
-// explain sets isExplained, and returns the warnings that a command prints when it reads the route.
+// explain sets explanation and isExplained, and returns the warnings that a command prints when it reads the route.
 func (r *lawRoute) explain(t *testing.T) (warnings []string) {
 	for _, part := range []settings{r.capture, r.apply} {
 		if part == nil {
@@ -138,8 +138,8 @@ func (r *lawRoute) explain(t *testing.T) (warnings []string) {
 		must(t, err)
 
 		for _, spec := range file.Routes {
-			explanation := fmt.Sprint(route.Infer(spec, builtin.Registry()))
-			r.isExplained = r.isExplained || containsAny(explanation, "REPLICA IDENTITY FULL", "fresh copy", "made of the source's key")
+			r.explanation += fmt.Sprint(route.Infer(spec, builtin.Registry()))
+			r.isExplained = containsAny(r.explanation, "REPLICA IDENTITY FULL", "fresh copy", "made of the source's key")
 		}
 
 		warnings = append(warnings, fmt.Sprint(file.Warnings))
@@ -191,7 +191,7 @@ func (r *lawRoute) judge(t *testing.T, start, last *runReport) string {
 		difference = cmp.Or(difference, to.compare(t))
 	}
 
-	// The copy has whole rows, so nothing excuses a failure there.
+	// The copy has whole rows, so nothing excuses a failure there. TestWhatTheJudgeOfFreshCopiesExcuses pins each excuse.
 	isExcused := last != start && r.isExplained
 	hasStopped := strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "REPLICA IDENTITY FULL")
 	hasLostKey := r.isRelayed && strings.HasPrefix(failure, "quarantined") && strings.Contains(failure, "which is the value of both")
@@ -281,8 +281,35 @@ func (c *tally) report(t *testing.T) {
 		t.Logf("%5d %s", c.counts[name], name)
 	}
 
+	if err := c.checkExcuses(); err != nil {
+		t.Error(err)
+	}
+}
+
+// checkExcuses fails if the judges have excused so many routes that they prove little.
+func (c *tally) checkExcuses() error {
+	routes := c.counts["routes"]
+
 	// One seed may have a table that suits few routes.
-	if excused := c.counts[endsStopped] + c.counts[endsWarned] + c.counts[endsExplained]; excused > max(routesPerSeed, c.counts["routes"]/10) {
-		t.Errorf("%d of %d routes didn't end with the right rows, which is too many even if they announced it", excused, c.counts["routes"])
+	if excused := c.counts[endsStopped] + c.counts[endsWarned] + c.counts[endsExplained]; excused > max(min(routes/2, routesPerSeed*2/3), routes/10) {
+		return fmt.Errorf("%d of %d routes didn't end with the right rows, which is too many even if they announced it", excused, routes)
+	}
+
+	if excused := c.counts[mayReachOthers]; excused > routes*3/4 {
+		return fmt.Errorf("%d of %d routes announced that they may reach the rows of others, so the second judge saw too few", excused, routes)
+	}
+
+	return nil
+}
+
+func TestTooManyExcusedRoutesFailWithAnyNumberOfSeeds(t *testing.T) {
+	for _, seeds := range []int{1, 2, 3, 200} {
+		for _, excuse := range []string{endsStopped, endsWarned, endsExplained, mayReachOthers} {
+			routes := seeds * routesPerSeed
+			few, most := &tally{counts: map[string]int{"routes": routes, excuse: routes / 10}}, &tally{counts: map[string]int{"routes": routes, excuse: routes * 4 / 5}}
+			if few.checkExcuses() != nil || most.checkExcuses() == nil {
+				t.Errorf("%d seeds, %s: a tenth of the routes gives %v, and most give %v", seeds, excuse, few.checkExcuses(), most.checkExcuses())
+			}
+		}
 	}
 }

@@ -218,6 +218,7 @@ func (tr *trial) checkRows(t *testing.T, to *target, sourceRows []row, report re
 }
 
 // hasAcceptedBlob reports whether a blob among other values of SQLite has made a created column binary.
+// TestWhatTheRandomTablesLeaveOut pins that.
 func (tr *trial) hasAcceptedBlob(to *target, c *column) bool {
 	if to.system.product&(sqlite|mongoDB) != 0 {
 		return false // each value has its own type

@@ -26,6 +26,7 @@ const (
 )
 
 // limit is a reason why some products may refuse a value of another product. All other refusals fail the test.
+// TestEachValueArrivesOrIsRefusedByName pins the refusals in docs/reference/generated/types.md.
 type limit struct {
 	what      string
 	refusedBy product

@@ -1,0 +1,88 @@
+//go:build servers
+
+package rows_test
+
+import (
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// These are the tables that randomTable leaves out, or whose result checkRows excuses. Their key is id.
+//
+//tier:soak
+func TestWhatTheRandomTablesLeaveOut(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		from, to               *system
+		columns, rows, changes string
+		// want has the rows at the end, and refusal a part of the dead letters.
+		want, refusal string
+	}{
+		"an array as a key": {postgresSystem, mongoSystem, "id int[] PRIMARY KEY", "('{1}')", "SELECT 1",
+			"", "is an array, which can't identify a document"},
+		"an unfit key": {postgresSystem, sqliteSystem, "id float8 PRIMARY KEY, v int", "(1, 1), ('NaN', 2)", "UPDATE @ SET id = 3 WHERE v = 2",
+			"{id=1 v=1}", "the old value of field"},
+		"an update to an unfit value": {postgresSystem, sqliteSystem, "id int PRIMARY KEY, v float8", "(1, 1)", "UPDATE @ SET v = 'NaN'",
+			"{id=1 v=1}", "doesn't fit REAL"},
+		"an update of an unfit value": {postgresSystem, sqliteSystem, "id int PRIMARY KEY, v float8", "(1, 'NaN')", "UPDATE @ SET v = 2",
+			"{id=1 v=2}", "doesn't fit REAL"},
+		"a blob among the first numbers": {sqliteSystem, postgresSystem, "id INT PRIMARY KEY, v INT", "(1, 7), (2, " + strayBlob + ")", "SELECT 1",
+			"{id=1 v=7}", "bytes that are not UTF-8 text"},
+		"only a blob in a column of numbers": {sqliteSystem, postgresSystem, "id INT PRIMARY KEY, v INT", "(1, " + strayBlob + ")", "INSERT INTO @ VALUES (2, 7)",
+			"{id=1 v=\x00\xff} {id=2 v=7}", ""},
+		"a text among the first numbers": {sqliteSystem, postgresSystem, "id INT PRIMARY KEY, v INT", "(1, 7), (2, 'text')", "SELECT 1",
+			"{id=1 v=7} {id=2 v=text}", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source := test.from.connect(t).source.(*sqlDatabase)
+			tb := &table{name: newTableName(), key: []*column{{name: "id"}}, batchSize: 10}
+			source.execute(t, "CREATE TABLE "+tb.name+" ("+test.columns+")", "INSERT INTO "+tb.name+" VALUES "+test.rows)
+			t.Cleanup(func() { source.drop(t, tb.name) })
+
+			routes, tr := settings{}, &trial{input: inputsOf([]*system{test.from})[0], table: tb, source: source}
+			tr.addRoute(t, routes, output{system: test.to}, tb.name+"_copy")
+			cluster, to := newLocalCluster(t, routes), tr.targets[0]
+			cluster.run(t, func() {})
+			source.execute(t, strings.ReplaceAll(test.changes, "@", tb.name))
+			failures := cluster.run(t, func() {})
+
+			stored, _ := to.database.read(t, to.table)
+			got := strings.Join(slices.Sorted(slices.Values(describeEach(stored, describeRow))), " ")
+			letters, _ := os.ReadFile(to.lettersPath)
+			if got != test.want || len(failures) > 0 || (len(letters) == 0) != (test.refusal == "") || !strings.Contains(string(letters), test.refusal) {
+				t.Errorf("got %q, want %q, with the failures %v and the letters %s", got, test.want, failures, letters)
+			}
+		})
+	}
+}
+
+// The generator of routes puts no topic after MongoDB.
+//
+//tier:soak
+func TestChangesOfMongoDBPassATopic(t *testing.T) {
+	h := &history{Rand: rand.New(rand.NewPCG(1, 0)), name: newTableName(), source: mongoSystem,
+		fields: []field{{name: "id", sql: "id", kind: kindNumber, isKey: true}, {name: "qty", sql: "qty", kind: kindNumber, isNullable: true}}}
+	h.create(t)
+
+	r := &lawRoute{route: h.name, view: view{history: h, fields: h.fields, isRelayed: true}}
+	input, operation := h.input(t, r.route)
+	r.operation, input["steps"] = operation, []settings{{"rename": settings{"_id": "id"}}}
+	topic := filepath.Join(t.TempDir(), "topic.jsonl")
+	must(t, os.WriteFile(topic, nil, 0o600))
+
+	clusters := []*localCluster{
+		newLocalCluster(t, settings{r.route: settings{"input": input, "output": settings{"file": settings{"path": topic, "fsync": "off"}}, "exit_on_empty": true}}),
+		newLocalCluster(t, settings{r.route: settings{"input": settings{"file": settings{"path": topic}}, "output": r.addReplicas(t, databaseStore(postgresSystem)), "exit_on_empty": true}}),
+	}
+	runClusters(t, clusters)
+	h.commit(t, []string{"DELETE FROM " + h.name + " WHERE id < 3", "UPDATE " + h.name + " SET id = id + 10 WHERE id > 5", "UPDATE " + h.name + " SET qty = NULL WHERE id % 2 = 0"})
+
+	if report := runClusters(t, clusters); len(report.failures) > 0 || r.replicas[0].compare(t) != "" {
+		t.Error(report.failures, r.replicas[0].compare(t))
+	}
+}
