@@ -57,7 +57,7 @@ type delivery struct {
 	values   []string
 	first    int  // how many values it had when it first appeared
 	isLost   bool // others have taken it away
-	isClosed bool // nothing can be appended
+	isClosed bool // nothing can be appended; TestRestOfALoadedRowIsAGap pins what would happen
 
 	loadedBefore int  // how many rows the output had when it appeared
 	late         int  // how many of its last values were written after it had left its name
@@ -241,7 +241,8 @@ func (h *dropHistory) correctFile() {
 	h.deliver(h.oneIn(2))
 }
 
-// disturb does something to the last file that may cause a gap.
+// disturb does something to the last file that may cause a gap. The judge demands no row of a lost file:
+// TestUnfinishedFileThatIsReplacedIsAGap and TestRowsThatADropFolderLosesInSilence pin what becomes of those.
 func (h *dropHistory) disturb() {
 	if !h.hasFile() || h.writer != nil || h.isUploading() {
 		return
@@ -444,6 +445,7 @@ func (h *dropHistory) judge() {
 		}
 	}
 
+	// TestFileWithoutRecordsIsDeletedOnlyIfItIsKnownToBeComplete pins which files stay.
 	keepsEmpty := h.cfg.MoveTo == "" && !h.cfg.CompleteFiles && h.cfg.UnchangedFor == 0
 	isEmptyLeft := len(left) == 1 && len(h.last().values) == 0 && left[h.last().content] == 1
 	if len(left) > 0 && !h.endsInGap && (!keepsEmpty || !isEmptyLeft) {

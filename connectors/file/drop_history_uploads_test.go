@@ -11,6 +11,7 @@ import (
 )
 
 // upload is a delivery of another user, who keeps it open and never pauses for 10 s.
+// TestRowsThatADropFolderLosesInSilence pins a longer pause.
 type upload struct {
 	*delivery
 	file    *os.File
@@ -124,6 +125,7 @@ func (h *dropHistory) replaceCarryover() {
 }
 
 // exposeUploads notes that what is written to taken files can't be loaded any more. Nothing else may lose it.
+// TestRowsThatADropFolderLosesInSilence and TestRestOfATakenFileOutlivesARunButNotItsNode pin that loss.
 func (h *dropHistory) exposeUploads(isAnyTaken bool) {
 	for _, u := range h.uploads {
 		u.isExposed = u.isExposed || isAnyTaken || !h.hasName(u)

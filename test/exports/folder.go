@@ -26,7 +26,8 @@ const headBytes = 4 << 10
 
 // Options are the settings of a Folder.
 type Options struct {
-	// WholeLines makes the writers pause only after a line. A run that ends with its files takes any last line as complete.
+	// WholeLines makes the writers pause only after a line. A run that ends with its files takes any last line as complete,
+	// as TestUnfinishedLastLineIsDeliveredWhenTheInputEnds and TestGrowthInsideADeliveredLastLineIsAGap pin.
 	WholeLines bool
 	// Note gets a description of each step.
 	Note func(format string, args ...any)
@@ -144,6 +145,7 @@ func (f *Folder) Step() {
 }
 
 // Settle says that each reader has had the time to load all that there is. Only then may a file be deleted.
+// TestAnUnfinishedFileThatHasGoneIsAGap and TestLinesThatALogSkipsInSilence pin earlier deletions.
 func (f *Folder) Settle() {
 	for _, file := range f.files {
 		if file.isGone {

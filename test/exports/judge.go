@@ -9,23 +9,31 @@ import (
 )
 
 // Rule names a way in which a reader may take a new file for an old one, and silently skip its first rows.
+// The tests that pin each rule are in connectors/file/internal/filesource.
 type Rule string
 
 const (
 	// SameHead is a file under the old name, with the old inode and the same first 4 KiB.
+	// See TestLinesThatALogSkipsInSilence.
 	SameHead Rule = "same name, inode and first 4 KiB"
 	// SameText is a file with a rotated name and all text that was loaded from a file that has gone.
+	// See TestOnlyProvenTextOfAnotherFileIsSkipped.
 	SameText Rule = "a rotated name with the whole text"
 	// ShortCopy is a file with a rotated name and the first 4 KiB of a longer one that was overwritten in place, as by copytruncate.
+	// See TestLinesThatALogSkipsInSilence.
 	ShortCopy Rule = "a shorter file with a rotated name, beside an emptied one"
 	// Packed is a file such as a-1.csv.gz that begins with the loaded text of a-1.csv.
+	// See TestDeletingTheArchiveOfAFinishedExportIsNoGap.
 	Packed Rule = "the compressed form of a loaded file"
 	// LiveCopy is a file with a rotated name whose whole text begins the log, after that seemed to be copied and emptied. It
 	// waits for the next truncation, and the log loads its rows.
+	// See TestAnExportThatBeginsATruncatedLogIsLeftToIt.
 	LiveCopy Rule = "a copy of a log that was overwritten before"
 	// Stray is a file for which the reader reports a gap, and which a release loads only because it takes one name for another, or has done so before an upgrade.
+	// See TestAnOldPositionIsNotProvenByAWideHeader.
 	Stray Rule = "a gap where a release loads the rows under another name"
 	// NoChecksum is a file with a rotated name and the first 4 KiB of a file that has gone, after an older release has read that.
+	// See TestLinesThatALogSkipsInSilence.
 	NoChecksum Rule = "a rotated name with the first 4 KiB, after an older release"
 )
 
@@ -129,7 +137,7 @@ func (j *Judge) report(kind, name, text string) {
 		}
 	}
 
-	// To a log, the file of its position has gone after a rotation.
+	// To a log, the file of its position has gone after a rotation. TestGapsThatOnlyDoubtCauses pins this gap and the next.
 	if j.continued[reporter.family] && !reporter.isNumbered && strings.Contains(text, "was written to after the position") {
 		return
 	}
@@ -148,6 +156,7 @@ func (j *Judge) report(kind, name, text string) {
 	}
 
 	// Nothing tells a new file that nobody reads from the copy of a log that was filled and emptied again.
+	// TestAnEmptyLogThatIsCopiedWhileItIsOpenedGetsAWarning pins the warning.
 	wasEmpty := func(f *file) bool { return f.fileName == reporter.fileName && f.wasEmpty }
 	isUnread := func(f *file) bool {
 		return f.family == reporter.family && f.isNumbered && !j.isMatched(f) && strings.Contains(text, f.name+" may be a rotated copy")

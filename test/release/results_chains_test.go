@@ -129,6 +129,8 @@ type chainResults struct {
 }
 
 // chainMasks replace what differs between two runs, and the wording that has changed since the release.
+// TestIDsOfFormat1NeverChange, TestALetterHasTheMillisecondsOfItsRefusal, TestAStopNamesTheLineOfItsRecordAndWhatToDo and
+// TestAnErrorShowsTheDate pin what they hide.
 var chainMasks = []struct {
 	pattern *regexp.Regexp
 	with    string

@@ -217,7 +217,8 @@ func (r *trial) filesText(files fixture) (text string) {
 	return text
 }
 
-// masks replace what differs between two runs of one program.
+// masks replace what differs between two runs of one program. TestIDsOfFormat1NeverChange, TestVersionsRiseWithEachChange and
+// TestALetterHasTheMillisecondsOfItsRefusal pin the ids of messages, the versions and the times of letters.
 var masks = []struct {
 	pattern *regexp.Regexp
 	with    string

@@ -291,7 +291,7 @@ func (g *generated) operate() {
 }
 
 // apply reports whether the route was accepted. It fails the history if a valid route is refused for a
-// reason that an operator wouldn't expect.
+// reason that an operator wouldn't expect. TestAnOutputStaysUntilThePositionHasLeftItsDatabase pins the one that is expected.
 func (g *generated) apply(plan routePlan, position catalog.Position) bool {
 	text := plan.yaml()
 	results, err := g.w.catalog.Apply(context.Background(), []byte(text), catalog.ApplyOptions{Position: position})
@@ -397,7 +397,7 @@ func (g *generated) waitDone() bool {
 }
 
 // asksForName reports whether a partition has stopped because an added output may replace a removed one. It
-// sees both changes at once if it didn't run between them.
+// sees both changes at once if it didn't run between them. TestATableWithoutANameThatChangesWhileItIsAheadGetsNoRowTwice pins that stop.
 func (g *generated) asksForName() bool {
 	for _, process := range g.w.alive {
 		for _, status := range process.status() {

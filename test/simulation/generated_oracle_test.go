@@ -18,6 +18,8 @@ const (
 
 // oracle knows what was promised. It judges by the plan, by what explain said and by what the outputs
 // hold, and never looks at checkpoint records or counters.
+//
+// TestWhatTheOracleExcuses pins its excuses for queues, shared keys, new cases, lookups and filters by chance.
 type oracle struct {
 	// promised is the weakest guarantee that explain has given for an output, or for any dlq.
 	promised map[string]route.Guarantee

@@ -3,6 +3,9 @@
 // Most steps name fields that exist and have a fitting type, including those that earlier steps made. So most
 // records reach the end of a chain. Each chain is valid in the release d8d6d1f, and its results don't depend on the
 // clock. The package knows nothing of the steps' code.
+//
+// TestMistakesAreRefused pins the steps that it leaves out, such as those whose paths overlap, and TestRenameAndSet the renames in lists.
+// TestJoinedStepsDoWhatEachDoesAloneWithOddRecords has records with line ends.
 package stepgen
 
 import (

@@ -56,7 +56,7 @@ func TestTranslatedExpressionsHaveTheValuesOfTheSource(t *testing.T) {
 		p.change("CREATE TABLE t (id int PRIMARY KEY, i int, d decimal(5, 2), b bool, f float, s varchar(9), born date, seen datetime, " + strings.Join(drawn, ", ") + ")")
 		p.drain()
 
-		// MariaDB prints a nested IN or BETWEEN without parentheses.
+		// MariaDB prints a nested IN or BETWEEN without parentheses. TestANestedINOfMariaDBIsListedAndNotTranslated pins that.
 		left, err := p.tryMove(t.Context(), func(string) {})
 		if err != nil || len(left) > len(drawn)/10 {
 			t.Fatal(err, left)

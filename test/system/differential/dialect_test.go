@@ -34,7 +34,8 @@ var withOtherSpellings = map[string]string{
 var withPostgresCells = strings.NewReplacer(",null,", ",,", "\tnull\t", "\t\t", `,1,,,"{`, `,1,"","","{`, "\t1\t\t\t\"{", "\t1\t\"\"\t\"\"\t\"{")
 
 // testdata/dialect.py recorded the results of these routes with mq-bridge 1.2.0. Where mqb
-// differs on purpose (docs/reference/comparison.md), a key asks for what mq-bridge does.
+// differs on purpose (docs/reference/comparison.md), a key asks for what mq-bridge does. The defaults of these keys are
+// pinned by TestAKeyWithAMissingPartIsAnError, TestSavedCSVGivesTheSameRecordsAfterEachRestart and TestAStopNamesTheLineOfItsRecordAndWhatToDo.
 //
 //tier:soak
 func TestRoutesDoWhatTheyDoInMQBridge(t *testing.T) {

@@ -14,6 +14,7 @@ const linkedRange = 6
 type foreignKey struct{ name, child string }
 
 // setUpCascades creates tables whose foreign keys form any graph. It starts no route, which would lack their changes.
+// TestWarnsOfWhatTheServerDoesNotLog pins the warning of such a route.
 func (g *generator) setUpCascades() {
 	g.types = []string{"int", "varchar(4)"}
 	if g.chance(50) {

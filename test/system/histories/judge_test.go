@@ -9,6 +9,7 @@ import (
 )
 
 // judge checks that the views of one target are states of the source, in their order.
+// TestTheJudgeAllowsOnlyStatesOfTheSource pins its excuses.
 type judge struct {
 	// altersApart is for a target that can't alter a table in a transaction.
 	altersApart bool
@@ -54,7 +55,7 @@ func (j *judge) objections(seen view, states []state, index int) (objections []s
 		}
 	}
 
-	// The target keeps dropped tables, but it can't have future ones.
+	// The target keeps dropped tables, but it can't have future ones. TestPostgresSchemaChangesAreFollowed pins the former.
 	for name := range seen {
 		if !j.altersApart && versions(past, name) == nil && versions(future, name) != nil {
 			objections = append(objections, name+": the table exists too early")

@@ -108,6 +108,7 @@ func (p *player) compareRoute() error {
 
 // comparableColumns returns those that a consumer can follow by name. Messages don't announce migrations, so
 // that leaves out added and renamed columns, and all of a table that has no key, a new key or a new name.
+// TestATableAlteredWhileTheRouteRuns pins the messages after such changes of columns.
 func (p *player) comparableColumns(final table) []column {
 	columns, key := final.stored(), namesOf(final.key())
 
@@ -138,7 +139,7 @@ func (p *player) comparableColumns(final table) []column {
 }
 
 // hasWarned reports whether the route has said that the table, or a partition of it, was dropped, detached or truncated. With the
-// default of on_rewrite, all other gaps must stop it.
+// default of on_rewrite, all other gaps must stop it. TestWhatHappensToTablesIsFollowedOrReported pins these warnings and stops.
 func (p *player) hasWarned(name string) bool {
 	names := []string{name}
 	for _, earlier := range slices.Concat(p.writer.catalogs...) {

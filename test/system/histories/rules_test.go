@@ -51,7 +51,8 @@ func (p *player) addExclusions() error {
 	return p.drain("--exclude-columns", "*.secret,*.hidden,people.secret_mail,people.hidden_phone", "--copy-excluded", "*.c*,*.id")
 }
 
-// breaksRules reports whether a sync may rightly stop after a statement.
+// breaksRules reports whether a sync may rightly stop after a statement. TestAMigrationThatBreaksARuleStopsTheSync pins
+// such statements, and TestRulesThatCannotHoldAreRefused the rules whose names are gone at the first start.
 func (w *writer) breaksRules(statement string) bool {
 	isIndex := strings.Contains(statement, "PRIMARY KEY") && !w.excludes || strings.Contains(statement, "INDEX")
 	return isMigration(statement) && !startsWith(statement, "CREATE TABLE", "ALTER TABLE people") && ruledName.MatchString(statement) &&
@@ -151,6 +152,7 @@ func (g *generator) changeRuled(of table) {
 	case of.name != people.name, !g.player.writer.excludes && !slices.Contains(g.player.steps, await): // the first start needs the first names
 	case g.player.writer.excludes && changed.isMasked() && g.chance(30) && strings.Contains(changed.name, "_") && g.player.writer.pending == nil:
 		// A new column takes the name in a pattern. The sync must see that, since a later copy can't learn former names.
+		// TestANewCopyShowsAColumnThatHadAnExcludedNameOnlyBriefly pins that.
 		g.alter(of, "RENAME COLUMN %s TO %s%d", changed.name, changed.name[:len("secret")], number)
 		g.alter(of, "ADD %s text", changed.name)
 		g.player.do(await)

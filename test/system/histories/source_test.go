@@ -158,7 +158,7 @@ func (w *writer) run(statement string) error {
 	return nil
 }
 
-// readCatalog also keeps the tables followable.
+// readCatalog also keeps the tables followable. TestPostgresTableWithoutUpdatesSaysSoUntilItIsFixed pins the others.
 func (w *writer) readCatalog() error {
 	tables, err := w.catalog()
 	if err != nil {
@@ -167,6 +167,7 @@ func (w *writer) readCatalog() error {
 
 	for _, table := range tables {
 		// A sync doesn't publish the updates of such a table, because a new partition would refuse them.
+		// TestAPartitionedTableWithoutAKeyMoves pins how it follows one.
 		if w.isPostgres() && table.isPartitioned && len(table.key()) == 0 {
 			return errRefused
 		}

@@ -106,7 +106,8 @@ type ruling struct {
 	flaw string
 	// isHidden means that only the ledger shows the flaw, because the source has deleted the records to compare with.
 	isHidden bool
-	// allowances are the differences that a whole copy may have.
+	// allowances are the differences that a whole copy may have. TestTheFirstDifferenceIsNamed pins what verify says of
+	// each, and of a hidden flaw.
 	allowances []string
 }
 

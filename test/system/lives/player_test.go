@@ -39,6 +39,7 @@ type topic struct {
 	// isKnown means that the route has seen the topic.
 	isKnown bool
 	// mayDiffer means that the operator has accepted a copy that isn't whole, such as one with repeated records. It must still lose none.
+	// TestAFaithfulCopyCountsWhatTheTargetCannotKeep pins a copy with fewer partitions, and TestTheFirstDifferenceIsNamed how verify names repeats.
 	mayDiffer bool
 }
 

@@ -327,6 +327,7 @@ func (l *life) checkReturned(topic *topic, atMove topicPair) {
 		written, returned := after(topic.ledger[n], atMove.target.partitions[n].end), after(log.records, atMove.source.partitions[n].end)
 
 		// A compacted topic refuses a record without a key. The route must then stop there, and say why.
+		// TestTheDeadLetterOfAFaithfulCopyHasAnIDAndItsOwnTime pins the refusal.
 		if at := slices.IndexFunc(written, func(r *kgo.Record) bool { return r.Key == nil }); at >= 0 &&
 			l.route.warnings(l.route.startedAt, "partition stopped", "partition="+topic.partitionID(n)+" ", "needs a key") != "" {
 			written = written[:at]

@@ -31,12 +31,13 @@ type fileHistory struct {
 	podsOut    string
 	podsShared bool        // otherwise each node reads them
 	lastLines  map[int]int // the pod of each line that was written right before its file left
-	// Only a node that is up can keep a file, so these two are some seconds apart.
+	// Only a node that is up can keep a file, so these two are some seconds apart. TestLinesThatALogSkipsInSilence pins the loss.
 	endedAt, lostNodeAt time.Time
 }
 
 // Hazard: a partition sleeps or retires at the moment at which its file changes, its name returns or its
-// owner is lost. Each line must arrive once. Only the last lines of a deleted log on shared storage may be a gap instead.
+// owner is lost. Each line must arrive once. Only the last lines of a deleted log on shared storage may be a gap instead,
+// as TestLastLinesOnSharedStorageArriveOrAreAGap pins.
 // MQB_FILE_SEEDS sets the number of histories.
 func TestFilesArriveOnceWhileTheySleepAndRetire(t *testing.T) {
 	t.Parallel()

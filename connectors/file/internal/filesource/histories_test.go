@@ -177,7 +177,7 @@ func (h *history) noteGap(p *simulatedPartition) {
 
 func (h *history) noteCommit(p *simulatedPartition) {
 	for _, line := range p.pending {
-		line = strings.TrimLeft(line, "\x00") // a new route can't know that they are a hole
+		line = strings.TrimLeft(line, "\x00") // a new route can't know that they are a hole; see TestANewRouteTakesTheHoleOfATruncatedLogForText
 		h.lastLines[p.ID] = line
 		if h.arrived[line]++; h.arrived[line] > 1 && !h.mayRepeat {
 			h.Fatalf("%s commits %.24q again", p.ID, line)

@@ -8,6 +8,9 @@ import (
 )
 
 // The judge of a history knows only what the loggers have done, and which lines have been committed.
+// It demands no line of a deleted file, and the loggers never write during a copy or to an older file:
+// TestLinesThatALogSkipsInSilence pins these cases. TestGapsThatOnlyDoubtCauses, TestAnUnfinishedFileThatHasGoneIsAGap and
+// TestAnEmptyLogThatIsCopiedWhileItIsOpenedGetsAWarning pin the causes of gaps.
 
 func (h *history) isMatched(path string) bool {
 	isMatched, _ := filepath.Match(h.pattern, path)

@@ -352,7 +352,7 @@ func (l *logger) finish() {
 		l.act()
 	}
 
-	// A log that has retired finds its rotated files when its name returns.
+	// A log that has retired finds its rotated files when its name returns, as TestARetiredLogNoticesARotatedFileWhenItsNameReturns pins.
 	if l.out == nil {
 		l.write(1, false)
 	}

@@ -1,4 +1,7 @@
-"""Each way in which a value may fail to arrive. Anything else fails the test."""
+"""Each way in which a value may fail to arrive. Anything else fails the test.
+
+TestFilesOfAllPrograms pins each rule: it fails if no value needs one.
+"""
 import math
 import re
 from collections import namedtuple

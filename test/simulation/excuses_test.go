@@ -1,0 +1,187 @@
+package simulation
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/mqbridge/mqb/cluster/catalog"
+	"github.com/mqbridge/mqb/route"
+)
+
+// A flaw is a result that the oracle accepts only with an excuse.
+const (
+	keyTwice       = "a key of deduplication passes twice"
+	inTwoCases     = "a message is in two cases of a switch"
+	inOutputAndDLQ = "a message is in an output and in the dlq"
+	letterTwice    = "a dead letter is repeated"
+	countedTwice   = "the aggregate counts a message twice"
+	outputsDiffer  = "the outputs of a fanout have different messages"
+)
+
+// excusedHistory causes a flaw that the oracle excuses.
+type excusedHistory struct {
+	plan  routePlan
+	steps func(s script)
+	flaw  string
+	// condition is a part of what explain says about the route at the start.
+	condition string
+}
+
+func (s script) restartNodes() {
+	for _, name := range generatedNodes {
+		s.w.crashNode(name)
+		s.w.startNode(name)
+	}
+}
+
+// addCase puts a case for every fourth record before the others.
+func (s script) addCase(kind string) {
+	added := outputPlan{id: "c", kind: kind, database: "main", condition: "n % 4 == 0"}
+	s.change(func(plan *routePlan) { plan.groups[0].outputs = slices.Insert(plan.groups[0].outputs, 0, added) })
+}
+
+func excusedHistories() map[string]excusedHistory {
+	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
+	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
+	withLookup[0].hasLookup = true
+	breakB := func(s script) { s.during("b", isBroken, nil) }
+	becomeFanout := func(s script) {
+		s.during("b", isBroken, func() {
+			next := s.plan.clone()
+			next.groups, next.isFanout = append(next.groups, single(toTable("c"))...), true
+			s.apply(next, catalog.PositionKeep)
+		})
+	}
+
+	return map[string]excusedHistory{
+		"a key in two partitions": {routePlan{partitions: 2, dedupKey: sharedKey, groups: tables}, func(s script) {
+			s.during("b", isBroken, func() {
+				s.restartNodes()
+				s.inputs[1].appendRecords(30)
+			})
+		}, keyTwice, "otherwise a crash may let a key pass twice"},
+
+		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
+			countedTwice, "otherwise aggregate counts it twice"},
+
+		// Explain has no condition for the first of these two.
+		"a queue and a dlq": {routePlan{isQueue: true, dlq: "unique", groups: tables}, func(s script) {
+			s.setFailure("a", isFull)
+			s.during("b", isBroken, func() { s.setFailure("a", "") })
+		}, inOutputAndDLQ, ""},
+		"a queue and a dlq with unique ids": {routePlan{isQueue: true, dlq: "unique", groups: tables}, breakB, letterTwice, "dlq: at-least-once"},
+
+		// docs/reference/routes.md names these two.
+		"a queue and a new case": {routePlan{isQueue: true, groups: between(byNumber)}, func(s script) {
+			s.during("b", isBroken, func() { s.addCase("table") })
+		}, inTwoCases, ""},
+		"keyed outputs and a new case": {routePlan{groups: keyed}, func(s script) {
+			s.inputs[0].appendRecords(30)
+			<-time.After(100 * time.Millisecond) // before the next commit
+			for _, name := range generatedNodes {
+				s.w.crashNode(name)
+				defer s.w.startNode(name)
+			}
+
+			s.addCase("keyed")
+		}, inTwoCases, ""},
+
+		"a lookup changes its mind": {routePlan{hasLookup: true, dlq: "unique", groups: tables}, breakB,
+			inOutputAndDLQ, "otherwise a dead letter may also be in an output"},
+		"a switch with a lookup moves into a fanout": {routePlan{dlq: "unique", groups: withLookup}, becomeFanout,
+			inOutputAndDLQ, "otherwise a dead letter may also be in an output"},
+		"a filter by chance": {routePlan{filter: byChance, groups: tables}, breakB,
+			outputsDiffer, "otherwise the outputs may get different ones"},
+	}
+}
+
+// Seeds vary the batches and the answers of services, so some flaws need a few of them.
+func TestWhatTheOracleExcuses(t *testing.T) {
+	t.Parallel()
+	const seeds = 100
+	for name, history := range excusedHistories() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var found []string
+			for seed := uint64(0); seed < seeds && !slices.Contains(found, history.flaw) && !t.Failed(); seed++ {
+				synctest.Test(t, func(t *testing.T) { found = history.play(t, seed) })
+			}
+
+			if !slices.Contains(found, history.flaw) {
+				t.Errorf("no seed shows that %s, so the oracle may need no excuse for that", history.flaw)
+			}
+		})
+	}
+}
+
+func (h excusedHistory) play(t *testing.T, seed uint64) (flaws []string) {
+	plan := h.plan.clone()
+	plan.partitions, plan.batchSize, plan.workers, plan.isFanout = max(plan.partitions, 1), 8, 1, len(plan.groups) > 1
+
+	s := script{newGenerated(newEmptyWorld(t, seed))}
+	defer s.w.reportFailures()
+	if s.first = plan; !s.apply(plan, catalog.PositionAuto) {
+		t.Fatal(s.w.story)
+	}
+
+	decoded, err := route.Decode("r.yaml", []byte(plan.yaml()), s.types, route.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	explained := strings.Join(route.Infer(decoded.Routes[0], s.types).Lines(), "\n")
+	if !strings.Contains(explained, h.condition) {
+		t.Errorf("explain lacks %q:\n%s", h.condition, explained)
+	}
+
+	s.start()
+	s.waitDone()
+	h.steps(s)
+	series := s.series()
+	s.finish()
+
+	return s.findFlaws(series)
+}
+
+// findFlaws looks at the outputs of a series without any excuse.
+func (s script) findFlaws(series string) (flaws []string) {
+	note := func(isFound bool, flaw string) {
+		if isFound && !slices.Contains(flaws, flaw) {
+			flaws = append(flaws, flaw)
+		}
+	}
+
+	expected, _ := s.expect()
+	letters, holders := s.holdingsOf(series, lettersID), map[messageID]int{}
+	for _, group := range s.plan.groups {
+		var ids []string
+		for _, output := range group.outputs {
+			ids = append(ids, output.id)
+		}
+
+		held := s.holdingsOf(series, ids...)
+		for _, e := range expected {
+			rows := held.of(e)
+			for _, r := range rows {
+				holders[r.messageID]++
+				isRefused := slices.ContainsFunc(s.outside.refusers[r.messageID], func(by string) bool { return by == wholeRoute || by == group.id || by == r.output })
+
+				note(r.messageID != rows[0].messageID, keyTwice)
+				note(r.messageID == rows[0].messageID && r.output != rows[0].output, inTwoCases)
+				note(isRefused && len(letters[r.messageID]) >= len(s.outside.refusers[r.messageID]), inOutputAndDLQ)
+				note(int64(r.Seen.Count) > r.N/3+1, countedTwice)
+			}
+
+			note(len(letters.of(e)) > len(s.refusersOf(e)), letterTwice)
+		}
+	}
+
+	for _, count := range holders {
+		note(s.first.filter == byChance && count < len(s.plan.groups), outputsDiffer)
+	}
+
+	return flaws
+}
