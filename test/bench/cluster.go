@@ -30,7 +30,7 @@ var mirrorVariants = []mirrorVariant{{"mqb", false}, {"mqb with groups", true}}
 // clusterBench mirrors the topics of the package company into a second broker. Each program runs for all rounds, so that Java is
 // warm, and is frozen while it isn't its turn. All copy the same backlog, each into its own topics.
 type clusterBench struct {
-	*work
+	work           *work
 	company        *company.Company
 	servers        *program
 	source, target *harness.KafkaBroker
@@ -142,7 +142,7 @@ func (b *clusterBench) newCounter(broker *harness.KafkaBroker, prefix string) *t
 
 func (b *clusterBench) startNode(ctx context.Context, number int, variant mirrorVariant) (*clusterMirror, error) {
 	prefix := fmt.Sprintf("copy%d.", number)
-	node, err := b.startWatchedNode(ctx)
+	node, err := b.work.startWatchedNode(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -167,7 +167,7 @@ func (b *clusterBench) startNode(ctx context.Context, number int, variant mirror
 		more += fmt.Sprintf(", producer_options: [[compression.type, %s]]", b.codec)
 	}
 
-	route, err := b.writeSpec("mirror", fmt.Sprintf(`mirror:
+	route, err := b.work.writeSpec("mirror", fmt.Sprintf(`mirror:
   faithful_copy: true
   input: {kafka: {url: %q, topic: '^shop\..*', group_id: %smirror}}
   output: {kafka: {url: %q, topic: "%[2]s${metadata:mqb.src.topic}", transactions: true%[4]s}}

@@ -89,7 +89,7 @@ func (b *clusterBench) startMirrorMaker(ctx context.Context, connect *kafkaConne
 		text, guarantee = text+fmt.Sprintf(exactlyOnceProperties, harness.FreePort(b.servers)), "exactly-once"
 	}
 
-	properties, err := b.writeSpec("mirror-maker", text)
+	properties, err := b.work.writeSpec("mirror-maker", text)
 	if err != nil {
 		return nil, err
 	}

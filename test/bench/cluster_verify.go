@@ -56,8 +56,8 @@ func (w *work) measureVerify(ctx context.Context, topics int) error {
 }
 
 func (b *clusterBench) verifyOnce(ctx context.Context, memoryMiB int) (sample, error) {
-	args := []string{"verify", b.filePath("mirror.yaml"), "-o", "json", "--memory", strconv.Itoa(memoryMiB) + "MiB"}
-	cmd := exec.CommandContext(ctx, filepath.Join(b.fenced, "mqbctl"), args...)
+	args := []string{"verify", b.work.filePath("mirror.yaml"), "-o", "json", "--memory", strconv.Itoa(memoryMiB) + "MiB"}
+	cmd := exec.CommandContext(ctx, filepath.Join(b.work.fenced, "mqbctl"), args...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, os.Stderr
 	began := time.Now()
