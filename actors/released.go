@@ -12,17 +12,18 @@ import (
 	"github.com/mqbridge/mqb/route"
 )
 
-// The names in this file are released. Their code is in the packages below internal/.
+// The names in this file are released. Their code is in the packages below internal/. The types have the same names
+// there, since the release guard follows a moved type by its name.
 
 type (
 	// Replayer sends dead letters through the rest of their route. For its methods, see [replay.Replayer].
 	Replayer = replay.Replayer
-	// ReplayConfig describes the route of a Replayer. For its fields, see [replay.Config].
-	ReplayConfig = replay.Config
-	// ReplayRequest selects letters of one dlq. For its fields, see [replay.Request].
-	ReplayRequest = replay.Request
-	// ReplayResult says what became of the letters of a replay. For its fields, see [replay.Result].
-	ReplayResult = replay.Result
+	// ReplayConfig describes the route of a Replayer. For its fields, see [replay.ReplayConfig].
+	ReplayConfig = replay.ReplayConfig
+	// ReplayRequest selects letters of one dlq. For its fields, see [replay.ReplayRequest].
+	ReplayRequest = replay.ReplayRequest
+	// ReplayResult says what became of the letters of a replay. For its fields, see [replay.ReplayResult].
+	ReplayResult = replay.ReplayResult
 	// InputStatus describes the input of a route whose lag this node measures. For its fields, see [lag.InputStatus].
 	InputStatus = lag.InputStatus
 )

@@ -40,8 +40,8 @@ const (
 // ErrTakenOver means that another replay of the same dlq has fenced this one.
 var ErrTakenOver = errors.New("another replay of this dlq has taken over")
 
-// Config describes the route of a Replayer.
-type Config struct {
+// ReplayConfig describes the route of a Replayer.
+type ReplayConfig struct {
 	Registry *connectors.Registry
 	Env      connectors.Env
 	// Coordinator and Keys are used if the route keeps its positions there.
@@ -62,14 +62,14 @@ type Config struct {
 // the partitions of the route, and needs no lease. One goroutine uses it.
 type Replayer struct {
 	owner *assembly.Pool
-	cfg   Config
+	cfg   ReplayConfig
 	rt    *assembly.Runtime
 	// Result counts the letters of all calls of Replay.
-	Result Result
+	Result ReplayResult
 }
 
-// Result says what became of the letters of a replay.
-type Result struct {
+// ReplayResult says what became of the letters of a replay.
+type ReplayResult struct {
 	// Replayed counts the letters that have passed through the route. Resumed of them belonged to an
 	// interrupted replay.
 	Replayed int64 `json:"replayed"`
@@ -84,7 +84,7 @@ type Result struct {
 }
 
 // Add adds the result of another replay.
-func (r *Result) Add(other Result) {
+func (r *ReplayResult) Add(other ReplayResult) {
 	r.Replayed += other.Replayed
 	r.Resumed += other.Resumed
 	r.Failed += other.Failed
@@ -101,7 +101,7 @@ func (r *Result) Add(other Result) {
 }
 
 // New opens the middlewares, outputs and stores of a route. The caller closes it.
-func New(ctx context.Context, cfg Config) (*Replayer, error) {
+func New(ctx context.Context, cfg ReplayConfig) (*Replayer, error) {
 	spec := *cfg.Spec
 	spec.ExitOnEmpty = false // a round ends at its last letter, and must not wait for an outbox
 
@@ -120,8 +120,8 @@ func (r *Replayer) Close() {
 	r.owner.AwaitFlushes()
 }
 
-// Request selects letters of one dlq.
-type Request struct {
+// ReplayRequest selects letters of one dlq.
+type ReplayRequest struct {
 	DLQ letter.Store
 	// Place is the same for all replays of this dlq, and for no other one.
 	Place string
@@ -135,7 +135,7 @@ type Request struct {
 
 // Replay finishes an interrupted replay of the dlq. Then it replays the requested letters, and
 // removes them. Those that fail again are replaced by new letters.
-func (r *Replayer) Replay(ctx context.Context, req Request) error {
+func (r *Replayer) Replay(ctx context.Context, req ReplayRequest) error {
 	if req.At != "" && r.rt.FindEntry(req.At) == nil {
 		return connectors.Permanent(fmt.Errorf("the route has no step %q", req.At), r.entryHint())
 	}
@@ -160,7 +160,7 @@ func (r *Replayer) entryHint() string {
 
 // pickLetters returns the wanted letters of the next round, which all have the same entry. It removes them
 // from wanted, as well as those that can't be replayed.
-func (r *Replayer) pickLetters(ctx context.Context, req Request, wanted map[letter.Key]bool) (picked []*letter.Letter, entry string, err error) {
+func (r *Replayer) pickLetters(ctx context.Context, req ReplayRequest, wanted map[letter.Key]bool) (picked []*letter.Letter, entry string, err error) {
 	var restorer letter.Restorer
 	trial, size := message.NewBatch(), 0
 	err = letter.ReadWhile(ctx, req.DLQ, func(l *letter.Letter) bool {
@@ -177,7 +177,7 @@ func (r *Replayer) pickLetters(ctx context.Context, req Request, wanted map[lett
 
 		switch {
 		case obstacle != "":
-			r.Result.Add(Result{Held: map[string]int64{obstacle: 1}})
+			r.Result.Add(ReplayResult{Held: map[string]int64{obstacle: 1}})
 		case own != cmp.Or(entry, own):
 			return true // for a later round
 		default:

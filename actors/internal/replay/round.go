@@ -55,7 +55,7 @@ func numberedPosition(n int64) message.Position { return message.Position{Sort: 
 // round is one run of a replay, under its own epoch: claim → plan → run → remove the letters → clear the plan.
 type round struct {
 	*Replayer
-	request Request
+	request ReplayRequest
 	id      string // of the dlq
 	runID   string
 	epoch   uint64
@@ -370,7 +370,7 @@ func (r *round) run(ctx context.Context, rest *assembly.Runtime) error {
 	}
 
 	counts := stats.Counters()
-	r.Result.Add(Result{Failed: counts.DeadLettered, Filtered: counts.Filtered + counts.Deduplicated + counts.Dropped})
+	r.Result.Add(ReplayResult{Failed: counts.DeadLettered, Filtered: counts.Filtered + counts.Deduplicated + counts.Dropped})
 	for _, leg := range legs {
 		r.noteTarget(leg, legStats[leg.Name])
 	}
@@ -386,7 +386,7 @@ func (r *round) noteTarget(leg *assembly.OpenLeg, stats *pipeline.Stats) {
 	}
 
 	if target := sink.ReplayTarget(r.partition()); target != "" {
-		r.Result.Add(Result{Targets: []string{target}})
+		r.Result.Add(ReplayResult{Targets: []string{target}})
 	}
 }
 
