@@ -18,7 +18,7 @@ import (
 	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/replica/schema/pgschema"
 	"github.com/mqbridge/mqb/test/harness"
-	"github.com/mqbridge/mqb/test/pgschema"
+	samples "github.com/mqbridge/mqb/test/pgschema"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -102,7 +102,7 @@ func TestSchemasDifferExactlyIfTheirDumpsDo(t *testing.T) { checkMutations(t, 0,
 func checkMutations(t *testing.T, from, to int) {
 	t.Parallel()
 	const sameInAllVersions = "ALTER SCHEMA public OWNER TO CURRENT_USER; GRANT ALL ON SCHEMA public TO PUBLIC;"
-	source := newSide(t, from, sameInAllVersions+pgschema.Application+pgschema.Administrator)
+	source := newSide(t, from, sameInAllVersions+samples.Application+samples.Administrator)
 	target := newSide(t, to, sameInAllVersions+source.dump("--inserts"))
 	if found := source.differences(target); found != "" {
 		t.Fatalf("a restored dump differs:\n%s", found)
@@ -162,7 +162,7 @@ func TestWhatNoDumpOfTheSchemaShowsIsCompared(t *testing.T) {
 
 func TestARoleWithoutRightsCanCompare(t *testing.T) {
 	t.Parallel()
-	source := newSide(t, 0, pgschema.Application+pgschema.Administrator)
+	source := newSide(t, 0, samples.Application+samples.Administrator)
 	target := newSide(t, 0, source.dump("--inserts")+`GRANT CREATE ON SCHEMA public TO pg_signal_backend; GRANT USAGE ON SCHEMA "Back Office" TO pg_signal_backend`)
 	source.exec("SET ROLE pg_signal_backend")
 	target.exec("SET ROLE pg_signal_backend")
