@@ -10,8 +10,7 @@ import (
 	"github.com/mqbridge/mqb/internal/replica/switchover"
 )
 
-// A Sync builds its parts when it needs them, so they get its fields as they are then.
-
+// store is built on each call, like the other parts, so it has the present fields of the Sync.
 func (s *Sync) store() state.Store {
 	return state.Store{Target: s.Target, Name: s.Name, Advice: s.Advice, ApplyExclusions: func(stored rules.Set) { s.applyExclusions(stored) }}
 }
