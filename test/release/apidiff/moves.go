@@ -30,12 +30,18 @@ func findMoves(module string, released *baseline, present map[string]*types.Pack
 				continue
 			}
 
-			from, wasReleased := released.definition(typeName{path, name})
-			if !wasReleased { // the package may have used the type without an alias, such as mysql.Options
-				from, wasReleased = released.definition(released.qualify(path, target.Obj().Pkg().Name()+"."+target.Obj().Name()))
+			from, hasPlace := released.definition(typeName{path, name})
+			if !hasPlace { // the package may have used the type without an alias, such as mysql.Options
+				from, hasPlace = released.definition(released.qualify(path, target.Obj().Pkg().Name()+"."+target.Obj().Name()))
 			}
 
-			if !wasReleased || target.Obj().Name() != from.name {
+			// A newer type stays beside the moved ones. They may refer to each other, and packages can't import each other.
+			isBelow := strings.HasPrefix(target.Obj().Pkg().Path(), path+"/internal/")
+			if !hasPlace && isBelow && released.files[target.Obj().Pkg().Path()] == nil {
+				from, hasPlace = typeName{path, name}, true
+			}
+
+			if !hasPlace || target.Obj().Name() != from.name {
 				continue
 			}
 
