@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/mqbridge/mqb/test/neighbors"
+	"github.com/mqbridge/mqb/test/internal/neighbors"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/mqbridge/mqb/test/fleet/fleettest"
 	"github.com/mqbridge/mqb/test/harness"
-	"github.com/mqbridge/mqb/test/neighbors"
+	"github.com/mqbridge/mqb/test/internal/neighbors"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
