@@ -27,3 +27,26 @@ func TestGoAPIComparesAMovedTypeThatANewOneRefersTo(t *testing.T) {
 		t.Errorf("want only the removed field, got %q", got)
 	}
 }
+
+// Hazard: the comparison takes a renamed internal package for a break, and doesn't look at the members of its types.
+func TestGoAPIComparesTheTypesOfARenamedPackage(t *testing.T) {
+	t.Parallel()
+	module := func(pkg, api, field string) string {
+		root := t.TempDir()
+		must(t, os.CopyFS(root, fstest.MapFS{
+			"go.mod":                    {Data: []byte("module example.test/m\ngo 1.24")},
+			"api.go":                    {Data: []byte("package m\nimport \"example.test/m/internal/" + pkg + "\"\n" + api)},
+			"internal/" + pkg + "/a.go": {Data: []byte("package " + pkg + "\ntype Options struct{ " + field + " int }")},
+		}))
+
+		return root
+	}
+
+	baseline := filepath.Join(t.TempDir(), "api.txt")
+	runGo(t, "apidiff", "run", ".", "-record", module("old", "func Open(old.Options) {}", "Size"), baseline)
+
+	after := module("renamed", "type Options = renamed.Options\nfunc Open(Options) {}", "Length")
+	if got := strings.TrimSpace(runGo(t, "apidiff", "run", ".", after, baseline)); strings.Contains(got, "\n") || !strings.HasSuffix(got, "Options.Size: removed") {
+		t.Errorf("want only the removed field, got %q", got)
+	}
+}

@@ -3,7 +3,7 @@
 #
 #   test/release/record.sh COMMIT [the tests to record, such as TestSurface or TestRoutes/examples]
 #
-# For a new release, adapt not-run.txt of the one before.
+# For a new release, adapt not-run.txt of the one before, and empty the list in new-names.txt.
 set -euo pipefail
 cd "$(dirname "$0")"
 commit=$(git rev-parse --short=7 "${1:?usage: record.sh COMMIT [TESTS]}^{commit}")

@@ -83,6 +83,18 @@ func (b *baseline) qualify(path, name string) typeName {
 	return typeName{path, name}
 }
 
+// importedInternal finds a type by its name in the internal packages that the package at path imports.
+func (b *baseline) importedInternal(path, name string) (_ typeName, ok bool) {
+	for _, spec := range b.files[path].Imports {
+		imported := strings.Trim(spec.Path.Value, `"`)
+		if found, ok := b.definition(typeName{imported, name}); ok && isInternal(imported) {
+			return found, true
+		}
+	}
+
+	return typeName{}, false
+}
+
 // foreignImports lists the packages of other modules that the baseline needs.
 func (b *baseline) foreignImports() []string {
 	var paths []string

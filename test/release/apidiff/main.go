@@ -2,6 +2,7 @@
 // change in a line. It leaves out commands. Of internal packages, it compares the types that the API leads to.
 //
 //	apidiff MODULE_DIRECTORY BASELINE           compare
+//	apidiff -added MODULE_DIRECTORY BASELINE    also print each new name, after a plus
 //	apidiff -record MODULE_DIRECTORY BASELINE   write the baseline
 //
 // The baseline is Go source, because export data can be read for only two releases of Go.
@@ -24,19 +25,20 @@ import (
 
 func main() {
 	isRecording := flag.Bool("record", false, "write the baseline")
+	showsAdded := flag.Bool("added", false, "also print the new names")
 	flag.Parse()
 	if flag.NArg() != 2 {
-		fmt.Fprintln(os.Stderr, "usage: apidiff [-record] MODULE_DIRECTORY BASELINE")
+		fmt.Fprintln(os.Stderr, "usage: apidiff [-added | -record] MODULE_DIRECTORY BASELINE")
 		os.Exit(2)
 	}
 
-	if err := run(flag.Arg(0), flag.Arg(1), *isRecording); err != nil {
+	if err := run(flag.Arg(0), flag.Arg(1), *isRecording, *showsAdded); err != nil {
 		fmt.Fprintln(os.Stderr, "apidiff:", err)
 		os.Exit(1)
 	}
 }
 
-func run(dir, baselinePath string, isRecording bool) error {
+func run(dir, baselinePath string, isRecording, showsAdded bool) error {
 	module, paths, err := listPublic(dir)
 	if err != nil {
 		return err
@@ -58,6 +60,7 @@ func run(dir, baselinePath string, isRecording bool) error {
 		return err
 	}
 
+	added := namesOfNewPackages(released, present)
 	maps.DeleteFunc(present, func(path string, _ *types.Package) bool { return released.files[path] == nil })
 	moved := findMoves(module, released, present)
 	unmoved, err := parseBaseline(formatBaseline(module, present, moved))
@@ -89,12 +92,24 @@ func run(dir, baselinePath string, isRecording bool) error {
 			return fmt.Errorf("the baseline differs from its own source: %s", change.Message)
 		}
 
-		if !change.Compatible {
-			fmt.Println(strings.Join(strings.Fields(strings.ReplaceAll(change.Message, module+"/", "")), " "))
+		if name, isNew := strings.CutSuffix(change.Message, ": added"); !change.Compatible {
+			printLine(module, change.Message)
+		} else if isNew && !isEncodedField(unmoved, name) {
+			added = append(added, name)
+		}
+	}
+
+	if showsAdded {
+		for _, name := range added {
+			printLine(module, "+"+name)
 		}
 	}
 
 	return nil
+}
+
+func printLine(module, text string) {
+	fmt.Println(strings.Join(strings.Fields(strings.ReplaceAll(text, module+"/", "")), " "))
 }
 
 // compare returns all changes of the released packages.

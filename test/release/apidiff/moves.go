@@ -35,6 +35,10 @@ func findMoves(module string, released *baseline, present map[string]*types.Pack
 				from, hasPlace = released.definition(released.qualify(path, target.Obj().Pkg().Name()+"."+target.Obj().Name()))
 			}
 
+			if !hasPlace { // its internal package may have had another name
+				from, hasPlace = released.importedInternal(path, target.Obj().Name())
+			}
+
 			// A newer type stays beside the moved ones. They may refer to each other, and packages can't import each other.
 			isBelow := strings.HasPrefix(target.Obj().Pkg().Path(), path+"/internal/")
 			if !hasPlace && isBelow && released.files[target.Obj().Pkg().Path()] == nil {

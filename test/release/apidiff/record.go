@@ -5,6 +5,7 @@ import (
 	"go/constant"
 	"go/types"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -149,12 +150,12 @@ func (r *recorder) underlyingText(named *types.Named) string {
 	}
 
 	var fields string
-	for field := range structure.Fields() {
-		switch {
+	for i := range structure.NumFields() {
+		switch field := structure.Field(i); {
 		case field.Embedded():
 			fields += "\t" + r.typeText(field.Type()) + "\n"
 		case field.Exported():
-			fields += "\t" + field.Name() + " " + r.typeText(field.Type()) + "\n"
+			fields += "\t" + field.Name() + " " + r.typeText(field.Type()) + tagText(structure.Tag(i)) + "\n"
 		}
 	}
 
@@ -163,6 +164,17 @@ func (r *recorder) underlyingText(named *types.Named) string {
 	}
 
 	return "struct {\n" + fields + "}"
+}
+
+// tagText keeps only whether a field is encoded.
+func tagText(tag string) string {
+	for _, format := range []string{"json", "yaml"} {
+		if key := reflect.StructTag(tag).Get(format); key != "" && key != "-" {
+			return " `encoded`"
+		}
+	}
+
+	return ""
 }
 
 func (r *recorder) parametersText(list *types.TypeParamList) string {
