@@ -85,3 +85,15 @@ func TestHelpPrintsBothAStepAndAnEndpointWithOneName(t *testing.T) {
 		t.Errorf("got %v:\n%s", err, &out)
 	}
 }
+
+func TestTheHelpShowsEachCommandInAGroup(t *testing.T) {
+	t.Parallel()
+	out := mqbctl(t, "", "--help").out
+	_, others, _ := strings.Cut(out, "\nAdditional Commands:\n")
+	others, _, _ = strings.Cut(others, "\n\n")
+
+	ungrouped := regexp.MustCompile(`(?m)^  \w+`).FindAllString(others, -1)
+	if got := strings.Join(ungrouped, ""); got != "  completion  help  version" {
+		t.Errorf("these commands have no group: %q\n%s", got, out)
+	}
+}

@@ -131,25 +131,43 @@ Exit codes:
 	root.PersistentFlags().Bool("use-proxy", false, "send the HTTP requests of routes through HTTPS_PROXY or HTTP_PROXY, except to the hosts in NO_PROXY (MQBCTL_USE_PROXY)")
 	root.PersistentFlags().StringVarP(&c.Format, "output", "o", "table", "output `format`: table, json or yaml")
 
-	nodes := inspect.NodesCommand(c)
-	nodes.AddCommand(operate.NodesRemoveCommand(c))
-	root.AddCommand(
-		routes.ApplyCommand(c), routes.DeleteCommand(c), routes.VersionsCommand(c), routes.RollbackCommand(c),
-		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.TestCommand(c), routes.SchemaCommand(c),
-		run.Command(c), copycmd.Command(c), synccmd.Command(c), routes.WithRouteForm(c, synccmd.VerifyCommand(c)),
-		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), inspect.DoctorCommand(c),
-		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
-		operate.MoveCommand(c), operate.PauseCommand(c), operate.ResumeCommand(c), operate.TriggerCommand(c),
-		operate.BackupCommand(c), operate.GroupsCommand(c),
-		positions.Command(c), dlqcmd.Command(c), oncecmd.Command(c), consolecmd.Command(c),
-		versionCommand(c), demo.Command(c), demo.HiddenCommand(),
-	)
+	addCommands(c, root)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]cobra.Completion{"table", "json", "yaml"}, cobra.ShellCompDirectiveNoFileComp))
 	addCompletions(c, root)
 	addVerboseFlags(root)
 	root.SetHelpCommand(help.Command(builtin.Registry()))
 	root.SetFlagErrorFunc(flagError)
 	return root
+}
+
+// addCommands adds the commands in the groups that the help shows. The others come last, with help and completion.
+func addCommands(c *cli.App, root *cobra.Command) {
+	addGroup := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + " Commands:"})
+		for _, command := range commands {
+			command.GroupID = title
+		}
+
+		root.AddCommand(commands...)
+	}
+
+	nodes := inspect.NodesCommand(c)
+	nodes.AddCommand(operate.NodesRemoveCommand(c))
+
+	addGroup("Data",
+		copycmd.Command(c), run.Command(c), synccmd.Command(c), routes.WithRouteForm(c, synccmd.VerifyCommand(c)), demo.Command(c))
+	addGroup("Route File",
+		routes.ValidateCommand(c), routes.ExplainCommand(c), routes.PreviewCommand(c), routes.TestCommand(c), routes.SchemaCommand(c))
+	addGroup("Route Management",
+		routes.ApplyCommand(c), routes.DeleteCommand(c), routes.VersionsCommand(c), routes.RollbackCommand(c),
+		operate.PauseCommand(c), operate.ResumeCommand(c), operate.TriggerCommand(c), operate.GroupsCommand(c))
+	addGroup("Status",
+		inspect.RoutesCommand(c), inspect.LeasesCommand(c), nodes, inspect.EventsCommand(c), inspect.TopCommand(c), consolecmd.Command(c))
+	addGroup("Troubleshooting", inspect.DoctorCommand(c), dlqcmd.Command(c), positions.Command(c), oncecmd.Command(c))
+	addGroup("Node Maintenance",
+		operate.DrainCommand(c), operate.UndrainCommand(c), operate.ExcludeCommand(c), operate.IncludeCommand(c),
+		operate.MoveCommand(c), operate.BackupCommand(c))
+	root.AddCommand(versionCommand(c), demo.HiddenCommand())
 }
 
 // applyProxyFlag turns on the proxy if --use-proxy or its variable asks for it.

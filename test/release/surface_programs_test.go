@@ -19,8 +19,9 @@ import (
 )
 
 var (
-	helpCommand = regexp.MustCompile(`(?m)^  ([a-z][\w-]*) `)
-	helpFlag    = regexp.MustCompile(`(?m)^  (?:-(\w), |    )--([\w-]+)( \S+)?(.*(?:\n {8,}.*)*)`)
+	commandGroup = regexp.MustCompile(`(?m)^(\w[\w ]* Commands):$`)
+	helpCommand  = regexp.MustCompile(`(?m)^  ([a-z][\w-]*) `)
+	helpFlag     = regexp.MustCompile(`(?m)^  (?:-(\w), |    )--([\w-]+)( \S+)?(.*(?:\n {8,}.*)*)`)
 	// helpDefault matches what pflag appends. Help texts describe other defaults with a colon or in words.
 	helpDefault = regexp.MustCompile(`\(default ("[^"]*"|\S+)\)$`)
 )
@@ -69,8 +70,10 @@ func (s surface) addCommands(t *testing.T) {
 			}
 		}
 
-		for _, match := range helpCommand.FindAllStringSubmatch(helpSection(help, "Available Commands"), -1) {
-			visit(append(strings.Fields(command), match[1]))
+		for _, title := range commandGroup.FindAllStringSubmatch(help, -1) {
+			for _, match := range helpCommand.FindAllStringSubmatch(helpSection(help, title[1]), -1) {
+				visit(append(strings.Fields(command), match[1]))
+			}
 		}
 	}
 
