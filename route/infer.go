@@ -233,7 +233,13 @@ func (j *legJudge) judgeDeadLetters(sink SinkCapabilities) *legJudge {
 		return dlq
 	}
 
-	dlq.addReason("Does a dead-lettered record stay out of the output?", "yes", "the decision is stored in the checkpoint record first")
+	const staysOut = "Does a dead-lettered record stay out of the output?"
+	if j.source.Resume == ResumeByRedelivery {
+		dlq.addReason(staysOut, "not always", "after a crash, the input delivers it again, and the output may then accept it")
+	} else {
+		dlq.addReason(staysOut, "yes", "the decision is stored in the checkpoint record first")
+	}
+
 	switch {
 	case sink.Discards:
 		dlq.addReason("Does the dlq keep anything?", "no", "")

@@ -67,11 +67,10 @@ func excusedHistories() map[string]excusedHistory {
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},
 
-		// Explain has no condition for the first of these two.
 		"a queue and a dlq": {routePlan{isQueue: true, dlq: "unique", groups: tables}, func(s script) {
 			s.setFailure("a", isFull)
 			s.during("b", isBroken, func() { s.setFailure("a", "") })
-		}, inOutputAndDLQ, ""},
+		}, inOutputAndDLQ, "the output may then accept it"},
 		"a queue and a dlq with unique ids": {routePlan{isQueue: true, dlq: "unique", groups: tables}, breakB, letterTwice, "dlq: at-least-once"},
 
 		// docs/reference/routes.md names these two.
