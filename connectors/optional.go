@@ -12,17 +12,42 @@ import (
 // A run never unwraps a CallServer, a sink or a writer, because the records would bypass the wrapper.
 //
 // An input needs only a [Source] and its [Reader]. An output needs a [Sink], its [Prepared] connection and one
-// kind of [Writer]: a PlainWriter, a PartWriter, or a TxWriter with its [Txn]. See examples/lines.
+// kind of [Writer]. See examples/lines. The kind says what happens to a write that is repeated after a crash:
 //
-// All optional interfaces follow, each with the part that implements it. A capability in parentheses must be
-// declared too, see [Declared]. A star marks an internal one. Assert each that you implement, because a method
-// with a wrong name or signature is never called:
+//	PlainWriter                Writer        writes it again; start with this one
+//	PartWriter                 Writer        names immutable parts by position (RepeatByName)
+//	TxWriter                   Writer        commits rows with their position (RepeatByTransaction)
+//	TxSink                     Sink          stores the positions of a TxWriter (RepeatByTransaction)
+//
+// # For the authors of connectors
+//
+// A connector may need some of these twelve interfaces. Each row names the part that implements it. A capability in
+// parentheses must be declared too, see [Declared].
+//
+//	route.Validator            config        has rules beyond its tags
+//	Splitter                   Source        divides its data into partitions once (Split)
+//	Seeker                     Source        finds a position that a person names
+//	TimeSeeker                 Source        finds the position of a time (Timed)
+//	Backlogger                 Source        measures the lag without a reader
+//	Finisher                   Reader        waits until its acknowledgements have taken effect
+//	AnswerReader               Reader        passes replies to callers
+//	route.LoopDetector         config        notices that a route would read its own output
+//	route.KeyedOutput          config        names the key by which the system absorbs a repeated write
+//	BulkWriter                 Writer        wants batches joined
+//	ConcurrentWriter           Writer        takes several writes at once
+//	ReplyWriter                Writer        returns the system's replies (Answers, Replies)
+//
+// Assert each that you implement, because a method with a wrong name or signature is never called:
 //
 //	var _ connectors.Seeker = (*source)(nil)
 //
+// # For the engine
+//
+// The other interfaces connect the engine with its built-in types. They keep working, but a new connector should
+// not need them. A star marks an internal one, as each new one must be.
+//
 // How are the settings read and checked?
 //
-//	route.Validator            config        has rules beyond its tags
 //	route.PlainValidator       config        has the same rules on both sides
 //	route.RouteChecker         config        has rules for the rest of its route
 //	route.Remarker             config        warns of settings without an effect
@@ -36,30 +61,21 @@ import (
 // Where does reading start, and when is it done?
 //
 //	Connector                  Source        connects before the previous run is ended
-//	Splitter                   Source        divides its data once (Split)
-//	Seeker                     Source        finds a position that a person names
-//	TimeSeeker                 Source        finds the position of a time (Timed)
 //	TimeChecker                Source        may refuse a time
 //	RowCounter                 Source        knows when its row numbers are stable
 //	CheckpointedReader         Reader        has its positions stored, although it declares redelivery
-//	Finisher                   Reader        waits until its acknowledgements have taken effect
 //	WaitCounter                Reader        isn't idle while it waits for memory
 //	idle.Source*               Source        lets its partitions sleep at their end
 //	idle.Reader*               Reader        says whether it still has work there
 //
 // What happens to a write that is repeated after a crash?
 //
-//	PlainWriter                Writer        writes it again; start with this one
-//	route.KeyedOutput          config        names the key by which the system absorbs it
 //	StatefulWriter             Writer        first removes what wasn't committed (RepeatByTruncation)
 //	StateOwner                 Sink          recognizes the state of such a writer
 //	CommitObserver             Writer        learns that its state is stored
 //	Completer                  Writer        makes committed records visible later
-//	TxSink                     Sink          stores the positions itself (RepeatByTransaction)
-//	TxWriter                   Writer        commits rows with their position (RepeatByTransaction)
 //	resume.SharedSession*      Prepared      shares its session with other runs
 //	LoadWriter                 Writer        commits once, at the end of the input (Load)
-//	PartWriter                 Writer        names immutable parts by position (RepeatByName)
 //	PartSetWriter              Writer        makes several parts at once
 //	PartRevoker                Writer        gives up a promised part
 //	PartMatcher                Writer        recognizes a part by its content
@@ -67,19 +83,15 @@ import (
 //
 // How large and how frequent are writes?
 //
-//	BulkWriter                 Writer        wants batches joined
 //	AheadWriter                Writer        encodes the next batch during a write
-//	ConcurrentWriter           Writer        takes several writes at once
 //	CommitPacer                Writer        needs time between commits
 //	SmallTxnWriter             Writer        wants small transactions
 //	throttle.BulkTaker*        config        gets larger portions from a limiter
 //
 // Does anyone wait for an answer?
 //
-//	AnswerReader               Reader        passes replies to callers
 //	CallReader                 Reader        also tells them of refusals (Callers)
 //	CallServer                 Reader        serves them concurrently
-//	ReplyWriter                Writer        returns the system's replies (Answers, Replies)
 //	LookupService              config        works differently for a lookup
 //
 // Can it hold dead letters?
@@ -106,7 +118,6 @@ import (
 //
 // Would a route read its own output?
 //
-//	route.LoopDetector         config        compares itself with an output
 //	fileconfig.PathSampler*    config        names the files that it writes
 //	loop.Input*                Source        compares its tables with that of an output
 //	loop.Output*               Sink          names its table
@@ -115,7 +126,6 @@ import (
 //
 // What does an operator see?
 //
-//	Backlogger                 Source        measures the lag without a reader
 //	LogHolder                  Source        measures the log that its server keeps
 //	Warner                     Source        warns of what its server hides
 //	LeftoverLister             Source, Sink  names what outlasts a deleted route, as may the Stage of a route.StateKeeper
@@ -175,7 +185,7 @@ import (
 //	route.FieldComputer        config        names the fields that it computes from
 //	route.KeyTracer            config        knows where a key's values come from
 //	route.RowUnpacker          config        takes rows apart
-//	deleteguard.FieldKeeper*    config        leaves some fields alone
+//	deleteguard.FieldKeeper*   config        leaves some fields alone
 //	steppath.TombstoneRule*    config        says what becomes of tombstones
 //	tracing.Step*              config        turns tracing on
 func As[T any](component any) (found T, ok bool) {
