@@ -154,11 +154,11 @@ func (o *onceCommands) withKeeper(run func(ctx context.Context, args []string, k
 }
 
 // localEffects is the effectKeeper of a directory.
-type localEffects struct{ *catalog.Catalog }
+type localEffects struct{ catalog *catalog.Catalog }
 
 // describeRoutes is the hint for an unknown route. The command routes can't help, since it needs a running node.
 func (l localEffects) describeRoutes(ctx context.Context) string {
-	entries, err := l.List(ctx)
+	entries, err := l.catalog.List(ctx)
 	switch {
 	case err != nil:
 		return ""
@@ -170,7 +170,7 @@ func (l localEffects) describeRoutes(ctx context.Context) string {
 }
 
 func (l localEffects) Doubts(ctx context.Context, route string) (api.Doubts, error) {
-	doubts, err := l.Catalog.Doubts(ctx, route)
+	doubts, err := l.catalog.Doubts(ctx, route)
 	return api.NewDoubts(route, doubts), err
 }
 
@@ -180,5 +180,9 @@ func (l localEffects) ResolveDoubt(ctx context.Context, route string, req api.Re
 		return err
 	}
 
-	return l.Catalog.ResolveDoubt(ctx, route, req.Key, state, []byte(req.Result))
+	return l.catalog.ResolveDoubt(ctx, route, req.Key, state, []byte(req.Result))
+}
+
+func (l localEffects) ForgetEffects(ctx context.Context, route string) error {
+	return l.catalog.ForgetEffects(ctx, route)
 }
