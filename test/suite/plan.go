@@ -31,6 +31,7 @@ var withoutRace = []string{
 	"TestABatchOfBombsBelowTheLimitStopsItsRouteAndNotTheNode",
 	"TestChangesGiveTheRowsOfAFreshCopy",
 	"TestDecompressionBombIsRefusedBeforeItsBytesAreThere",
+	"TestEachStepBoundsItsWorstBatch",
 	"TestLargeResultsAreReadAgainFromSeveralPages",
 }
 
