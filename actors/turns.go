@@ -14,6 +14,7 @@ import (
 const maxAcquiring = 64
 
 // The later steps of a start have a queue for each route, since an output that hangs must not hold up other routes.
+// A start waits there without a time limit.
 const (
 	maxStarting = 64
 	// slowStart is the time after which a start no longer holds up the others of its route.

@@ -43,4 +43,13 @@
 //     MySQL after wait_timeout.
 //   - The first release names a session by its process id. Later ones can end such a session, but it can't end
 //     theirs, and waits for the same time-outs.
+//
+// # Answers from the past
+//
+// A server that hasn't heard of its successor still answers reads, so each store confirms them. Kafka reads up to a
+// message that it has just written, MongoDB reads linearizably, PostgreSQL commits a lock or an undone insert, and
+// MySQL updates a barrier row. Callers that don't need this use internal/resume/staleread.
+//
+// A PostgreSQL commit whose wait for the standbys is canceled fails like one whose reply was lost. A repeated message
+// is skipped only if the transaction that moves the position sees its id.
 package checkpoint

@@ -45,4 +45,13 @@
 //
 // A node that can't prove its lease asks the nodes that it last saw. Fenced runs and listeners continue only if each of
 // them answers that it lacks the coordinator too. Package internal/flow/outage has the rules.
+//
+// # Schedules
+//
+// The state of a schedule is part of the route's key (lease.Runs). The leader begins a run with one swap of that key,
+// which also moves the next time forward. So a time is used up once, whatever the clocks say. With read: all, the
+// same swap starts a new series, so the first claim of each partition resets its record.
+//
+// A run begins only if no partition has an owner. It ends when each partition reports that it is done, at the route's
+// current revision. Between runs, the route is treated like a paused one.
 package cluster

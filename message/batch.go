@@ -6,6 +6,11 @@
 // A Batch stores the bytes of its messages in one arena, and messages are offsets into
 // it. So the garbage collector sees few objects, and growing the arena does not
 // invalidate messages.
+//
+// A payload is JSON, which has no bytes, times or deletes. So a database input also describes each message as a Row,
+// with its operation and the types of its columns. The description lives beside the messages, so routes without
+// tables pay nothing. Each system maps its types once, to and from Column, so values need no code for pairs of
+// systems. A number that stands for a time stays a number in the payload, and its column has the Unit.
 package message
 
 import (

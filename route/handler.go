@@ -19,7 +19,8 @@ func handlerNames(types Types) []string {
 	})
 }
 
-// decodeHandler adds the handler of a route to its input, as the middleware that runs last.
+// decodeHandler adds the handler of a route to its input, as the step that runs last. So a handler needs no second
+// path through the engine.
 func (d *decoder) decodeHandler(n *node, input *Endpoint) {
 	n.parseStructured()
 

@@ -2,6 +2,17 @@
 // the positions between them.
 //
 // A change notes the old value of each changed column, since the output's key need not be that of the source.
+//
+// Two rules hold for each output that applies changes by key, and so declares a route.ChangeTarget. The soak's parts
+// "changes" and "neighbors" test them with generated routes:
+//
+//   - The target has the same rows as a fresh copy. So filters and switches turn a change that doesn't match into a
+//     delete of its old row.
+//   - Rows that the route didn't write stay, unless it has announced otherwise. So outputs add the filter's tests to
+//     their deletes, and a table that the route captures gets no such deletes (internal/rows/deleteguard).
+//
+// An output alters its tables between two commits, under a lock, after checking its owner. MySQL can't fence ALTER
+// TABLE, so the statement runs in the owner's session, which the next owner ends.
 package changes
 
 import (

@@ -9,7 +9,7 @@
 // the records, so the route is at-least-once. With transactions, both are written together.
 //
 // The runs of a route on one node share their connections: readers in lanes.go, writers in producers.go, and
-// transactions in tx_session.go.
+// transactions in tx_session.go. Readers have two connections to each broker, and acquire memory before they fetch.
 //
 // # Order after failures
 //
@@ -31,18 +31,32 @@
 // If a partition of the target is unavailable, the other runs wait up to 15 seconds, and then start again with another
 // producer. If a transaction has already reached that partition, all runs of its producer may wait until it is back.
 //
-// # Consumer groups
-//
-// A group's offset is translated by a binary search over the header mqb.origin in the target. So no map is stored, and
-// compaction or aborted transactions on either side don't matter.
+// The runs of an output share a few transactional ids, and one transaction commits for several of them. A claim would
+// end them all. So a run that ends first removes the id from its record. It writes the record that it last committed,
+// never one that it has read.
 //
 // # Brokers that fail
+//
+// A broker that has lost its controller still answers reads as the leader. An input can't write to its topic to find
+// that out. So it asks a second broker whether the first is still in the cluster, and names the leader's epoch when
+// it asks for offsets.
 //
 // Every 15 seconds, an input asks two brokers which ones lead its partitions. So it soon leaves a broker that has lost
 // its controller. While it reaches only one of several brokers, it retries instead of reporting a gap.
 //
 // A frozen broker still accepts connections. Once it has left one unanswered for 4 seconds, it gets only half a second
 // to answer new ones, so that there is time for other brokers. That lasts until it answers, or for 30 seconds.
+//
+// # Mirrors
+//
+// A faithful copy adds nothing to a record. So an output asks its input for the settings of a topic, a backup stores
+// them with its messages, and a mirror marks its topics in the target to stop one in the opposite direction.
+//
+// With groups, a header has each record's offset in the source, and a binary search over these headers translates a
+// group's offset. No map is stored, since each transaction marker, compaction and filter would break its runs. The
+// search needs order. So the checkpoint record has the range of source offsets that was copied once and in order,
+// with a random id that the header repeats. Offsets are committed under a transactional id for each group, which a
+// hand-over takes.
 package kafka
 
 import (

@@ -1,5 +1,6 @@
 // Package db has the contracts between the databases and their users, which are syncs and routes. Each database has
-// a subpackage for its connections, quoting, types and catalog. Below that, capture is its Source and target its Target.
+// a subpackage for its connections, quoting, types and catalog. Below that, capture reads its log.
+// The Source and the Target of each database are below internal/replica.
 package db
 
 import (

@@ -4,6 +4,7 @@
 //
 //   - Reads and transactions are linearizable. Each transaction is sent once. After
 //     ErrUnavailable it may or may not have been applied, and the caller must check.
+//     A read below a revision that the client has seen is repeated through etcd's log.
 //   - A leader doesn't confirm its leadership for each keepalive. If it is cut off, it
 //     may renew a lease until it steps down, although it has a successor. The fence in
 //     the stores covers this, as it covers every pause (invariant 1).

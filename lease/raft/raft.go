@@ -2,6 +2,10 @@
 // nodes. A group has one member by default, or three or five after nodes join. Each
 // member sends writes to the leader and serves watches from its own copy. For a
 // linearizable read it asks the leader for the index that its copy must reach.
+//
+// The leader is replaced at once if a majority of the voters finds its port closed, or hears that it has stepped
+// down. Each voter backs one candidate, so they don't split the vote. A silent leader is replaced after a timeout.
+// The time in which a leader was frozen doesn't count against leases.
 package raft
 
 import (

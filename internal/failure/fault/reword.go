@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Reword returns an error with another text. Its class and its causes are those of err, which may be nil.
+// Reword returns an error with another text. It keeps the class and the causes of err, which may be nil.
 // Hints stay as they are, because users run the statements in them.
 func Reword(err error, rewrite func(text string) string) error {
 	if err == nil || rewrite(err.Error()) == err.Error() {

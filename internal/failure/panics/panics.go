@@ -1,4 +1,7 @@
 // Package panics turns a panic into an error, so that it ends the runs that depend on the work, and not the process.
+//
+// A goroutine that works for runs passes its panic to them. A panic in a driver, the coordinator or the scheduler
+// ends the process.
 package panics
 
 import (

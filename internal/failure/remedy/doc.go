@@ -7,6 +7,7 @@
 //
 // Each trouble is one exported function, which returns the hint of an error. Commands are complete and in backticks.
 // Only the words FILE, SOURCE and TARGET are left to the reader, since a node doesn't know the first, and the others have passwords.
+// If a connector names no way out of a gap, the run adds one.
 //
 // Each trouble has a trial in test/advice, which follows the advice and counts the records. The trial finds the cost by
 // its verb: a remedy "skips" what the output never gets, "reads … again" what it gets twice, and "deletes" what was stored.

@@ -33,7 +33,7 @@ type Tables struct {
 	Rows int64
 }
 
-// Cost is that of sync recopy.
+// Cost says what sync recopy costs.
 func (t Tables) Cost() string {
 	cost := "copies " + cmp.Or(strings.Join(t.Names, ", "), "all tables") + " again"
 	if t.Rows > 0 {
@@ -64,7 +64,7 @@ type Differences struct {
 	Wrong, Extra Count
 }
 
-// Cost is that of verify --repair.
+// Cost says what verify --repair costs.
 func (d Differences) Cost() string {
 	if d.Wrong < 0 {
 		return "writes the rows that differ again, and deletes those that only the target has"

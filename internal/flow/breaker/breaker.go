@@ -175,5 +175,5 @@ func (r *Retry) Wait() error {
 	return fault.Connection(errors.New(r.Error()))
 }
 
-// Send makes the attempt. Its result is like that of Breaker.Send.
+// Send makes the attempt. Its result means the same as in Breaker.Send.
 func (r *Retry) Send(replies *message.Batch) error { return r.breaker.attempt(r.delivery, replies) }

@@ -3,6 +3,26 @@
 // A sleeping partition has no run. It keeps the stamp that its source gave before the last read, and any
 // other stamp wakes it. A partition that sleeps with the stamp Gone, and that its source doesn't list, retires.
 // It keeps only its checkpoint record, so it continues there if it is listed again.
+//
+// # Sleep
+//
+// The stamp is taken before a read. If that read finds the end and everything is settled, the owner may store the
+// stamp in the partition's key, in the transaction that releases it. The scheduler then ignores the partition.
+//
+// Discovery wakes a sleeper by writing its key again. It does so if the stamp, the generation or the position
+// differs, or if a node of an older release joins. A run that finds nothing to do is harmless, so every doubt wakes.
+// When discovery starts, it also compares each sleeper with its checkpoint record.
+//
+// A partition needs memory even while it waits for its start. So if many are new, discovery stores most of them as
+// sleepers with the stamp Unread, and wakes them in groups.
+//
+// # Retirement
+//
+// Only a run decides that a file is gone, since it must report an unfinished one as a gap. Discovery then deletes the
+// partition's key, history and totals. The record, the epoch and the claimed mark stay. Without them, a mount that is
+// briefly empty would be read twice, and a frozen claimer could create the record again. The partitions that a
+// PartialError hides count as listed, so they don't retire. In an input of several Kafka topics, only the partitions
+// of a deleted topic have a stamp.
 package idle
 
 import (

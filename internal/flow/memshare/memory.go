@@ -9,6 +9,8 @@
 //
 // What grows after it was granted is charged at once, since its holder might wait for itself. If no rule allows it,
 // it is a debt. Debts close the first rule, and leave the other two open.
+//
+// A reader waits only while it holds nothing. Spare buffers take the room that is left, or a sixteenth of the limit.
 package memshare
 
 import (

@@ -6,6 +6,20 @@
 // If each known node answers that it lacks the coordinator too, the nodes agree on an outage, and none of them takes
 // a partition over. Runs that are safe without a lease then continue (see Mode). The agreement isn't what makes
 // them safe, since a new node may reach the coordinator unseen. It only keeps them out of a successor's way.
+//
+// A run has three gates. An agreement expires like a keepalive, and opens some of them:
+//
+//   - Claim.Gate comes before DDL, deleting files, handlers and unfenced writes. It opens for listeners, which have
+//     no successor.
+//   - Claim.FencedGate comes before a commit that compares the record. It opens for all runs, so that none keeps its
+//     locks.
+//   - The pipeline's gate comes before reading, writing and settling. It opens for fenced runs and listeners.
+//
+// A fenced run that is idle rereads its fence every five seconds, so that it frees its slot. A purge claims each
+// record first, since such a run has no owner key.
+//
+// A call in progress can't be paused, and its client may still retry it. So an unfenced call that is busy half a
+// margin after the gate has closed ends its run.
 package outage
 
 import (

@@ -65,7 +65,7 @@ func (n *coordinator) Revoke(context.Context, lease.LeaseID) error { return nil 
 
 var errSilent = errors.New("node n2 is silent")
 
-// inOutage runs a test whose node has just lost the coordinator. answer is that of the other nodes.
+// inOutage runs a test whose node has just lost the coordinator. answer is what the other nodes say.
 func inOutage(t *testing.T, mode Mode, answer error, test func(t *testing.T, n *node)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

@@ -41,7 +41,7 @@ var limits struct {
 	collectedAt time.Time
 }
 
-// LimitHeap reserves memory for messages, and limits that of the process.
+// LimitHeap reserves memory for messages, and limits the memory of the process.
 //
 // Keys of middlewares and open partitions aren't messages, and may need more. Near a fixed limit, the
 // collector would then run all the time without freeing anything. So the limit rises with the live

@@ -36,7 +36,7 @@ func (e busyError) Unwrap() error { return e.error }
 // Mark says that a service is busy, and has not applied the request. The class of err must be connection.
 func Mark(err error) error { return busyError{err} }
 
-// MarkStatus marks the error of an HTTP status if that asks for fewer requests. pause is that of AskedPause.
+// MarkStatus marks the error of an HTTP status if that asks for fewer requests. pause comes from AskedPause.
 func MarkStatus(err error, status int, pause time.Duration) error {
 	if Meaning(status, pause) == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
 		return Mark(NamePause(err, pause))

@@ -103,7 +103,7 @@ func skipInBounds(ctx context.Context, records *stream, limit int64) (n int64) {
 	return n
 }
 
-// alignWindows finds the heads of two lists that have a record in common. That of the target follows some older records.
+// alignWindows finds the heads of two lists that have a record in common. The target's head follows some older records.
 func (p *partition) alignWindows(source, target []Record, older int64) heads {
 	s, t := setOf(target).firstIn(source), setOf(source).firstIn(target)
 	if n := min(s, t); n > 0 && isSimilar(source[s-n], target[t-n]) {

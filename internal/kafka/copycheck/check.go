@@ -83,7 +83,7 @@ func CheckBackup(ctx context.Context, backup Side, options Options) (Report, err
 	return work.run(ctx)
 }
 
-// takeSnapshot takes the ends of the target first. So each copy within its bounds has an original within those of the source.
+// takeSnapshot takes the ends of the target first. So each copy within its bounds has an original within the source's bounds.
 func takeSnapshot(ctx context.Context, source, target Side) (found snapshot, err error) {
 	named, err := source.Topics(ctx, nil)
 	if err != nil {

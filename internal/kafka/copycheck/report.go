@@ -33,7 +33,7 @@ type Finding struct {
 	// Topic has its name in the source.
 	Topic     string `json:"topic,omitempty"`
 	Partition *int32 `json:"partition,omitempty"`
-	// The offsets are those of the first record that differs, on the sides that have one.
+	// The offsets belong to the first record that differs, on the sides that have one.
 	SourceOffset *int64 `json:"source_offset,omitempty"`
 	TargetOffset *int64 `json:"target_offset,omitempty"`
 	Text         string `json:"text"`

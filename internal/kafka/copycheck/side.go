@@ -1,5 +1,9 @@
 // Package copycheck compares a copy of Kafka topics with its source. It reads both sides and writes nothing.
-// It doesn't use the positions of the route, so it can't share a mistake with them.
+// It uses neither the positions of the route nor the offsets in its headers, so it can't share a mistake with them.
+//
+// A check takes the ends of the target before the ends of the source, finds the first record that both have, and
+// compares hashes from there. The headers of record batches show where compaction has left holes. Only if the sides
+// differ and have such holes does it compare by key.
 package copycheck
 
 import (
@@ -37,7 +41,7 @@ type Topic struct {
 	Logs map[int32]Log
 	// Partitions is their number in the input of a restore, or 0.
 	Partitions int
-	// Settings is nil if they can't be read. Those of a backup may be outdated.
+	// Settings is nil if they can't be read. A backup's settings may be outdated.
 	Settings kafkatopic.Settings
 }
 

@@ -82,7 +82,7 @@ func FirstEncoding(encoded string) string {
 	}), "&")
 }
 
-// SplitIdentity reads the identity that a Kafka input gives its partitions. It reports false for that of any other
+// SplitIdentity reads the identity that a Kafka input gives its partitions. It reports false for the identity of any other
 // input, and for a broker that has no topic ids.
 func SplitIdentity(identity string) (cluster, topicID string, ok bool) {
 	rest, isKafka := strings.CutPrefix(identity, "kafka:")

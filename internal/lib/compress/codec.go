@@ -42,7 +42,7 @@ func OfPath(path string) Codec {
 	return None
 }
 
-// ContentExtension returns the extension of a path in lower case, without that of the compression.
+// ContentExtension returns the extension of a path in lower case, without the compression's extension.
 func ContentExtension(path string) string {
 	name := strings.ToLower(path)
 	return filepath.Ext(strings.TrimSuffix(name, OfPath(name).Extension()))

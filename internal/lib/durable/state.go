@@ -7,7 +7,7 @@ type Server struct {
 	// Key is the same for all routes that one connection can serve, for example their URL. It is never shown,
 	// so it may have secrets. Servers with one key must have the same kind of Inspect.
 	Key string
-	// States are those of one route. They need not exist yet.
+	// States belong to one route. They need not exist yet.
 	States []State
 	// Inspect connects once, and gets the states of all routes with this key. It changes nothing. It may
 	// return a part of the report together with an error.

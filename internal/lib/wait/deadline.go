@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Deadline is a context that ends at a time, with its parent or with life. Unlike those of package
+// Deadline is a context that ends at a time, with its parent or with life. Unlike the contexts of package
 // context, it costs next to nothing until somebody asks for its Done channel. Call Stop when it is
 // no longer needed.
 type Deadline struct {

@@ -25,7 +25,7 @@ type Source struct {
 	grown chan struct{}
 }
 
-// NewSource returns an empty database. With isSurveyed, its log has only changes of rows, as that of PostgreSQL.
+// NewSource returns an empty database. With isSurveyed, its log has only changes of rows, like PostgreSQL's log.
 func NewSource(isSurveyed bool) *Source {
 	return &Source{isSurveyed: isSurveyed, states: []State{{}}, slots: map[string]int{}, grown: make(chan struct{})}
 }

@@ -1,4 +1,4 @@
-// Package verify compares the tables of a source with those of its target, and repairs the rows that differ.
+// Package verify compares the tables of a source and its target, and repairs the rows that differ.
 //
 // Two systems sort keys differently, so rows are never merged in order. A first pass over both sides adds up
 // checksums in buckets, by a hash of the key. A second pass collects the keys of the buckets that differ.

@@ -241,7 +241,7 @@ func (c *Converter) decodeBySetting(v Value) ([]byte, error) {
 const LittleEndianBits = "little-endian bits"
 
 func (c *Converter) fitBits(v Value, to *message.Column) (Value, error) {
-	// A BIT of MySQL is a number, so its width means nothing. That of PostgreSQL is a string.
+	// A BIT of MySQL is a number, so its width means nothing. A BIT of PostgreSQL is a string.
 	isNumeric := c.Target != message.SystemPostgres
 	switch {
 	case v.Type == message.TypeBits:

@@ -24,7 +24,7 @@ type Run struct {
 	Output *Output
 	// IsCaptured means that the input may capture the tables of all outputs.
 	IsCaptured bool
-	// Derived counts the removals. It is nil unless the run is that of a partition.
+	// Derived counts the removals. It is nil unless the run belongs to a partition.
 	Derived *atomic.Int64
 
 	displaced *displaced.Rows

@@ -140,7 +140,7 @@ func (r *Rows) Encode() []byte {
 	return encoded
 }
 
-// find returns the rows of a table, or nil. Those of an earlier transaction were rows that the source didn't have.
+// find returns the rows of a table, or nil. The keys of an earlier transaction were rows that the source didn't have.
 func (r *Rows) find(name string, transaction Transaction) *table {
 	if found := r.present[name]; found != nil && found.transaction != transaction {
 		delete(r.present, name)

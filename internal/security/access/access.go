@@ -34,7 +34,7 @@ type Options struct {
 	// Private are files and directories of the node itself. No route may use them,
 	// even below a root.
 	Private []string
-	// Certificates are those of the node and of the authorities it trusts. They are private,
+	// Certificates belong to the node and to the authorities it trusts. They are private,
 	// except that routes may use them as certificates too.
 	Certificates []string
 	// Home is the home directory of the node's account, or "". Its hidden files hold credentials

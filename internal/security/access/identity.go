@@ -28,7 +28,7 @@ var (
 	}
 )
 
-// bucketSchemes are those of URLs that have a bucket in place of a host.
+// bucketSchemes are the schemes of URLs that have a bucket in place of a host.
 var bucketSchemes = map[string]*Cloud{
 	"s3": aws, "s3a": aws, "gs": Google, "gcs": Google,
 	"az": Azure, "azure": Azure, "adl": Azure, "abfs": Azure, "abfss": Azure,
@@ -43,7 +43,7 @@ func (c *Cloud) hasLogin(authority, query string) bool {
 	return slices.ContainsFunc(c.logins, func(name string) bool { return strings.Contains("&"+query, "&"+name+"=") })
 }
 
-// CheckIdentity reports whether a route without credentials of its own may send those of the
+// CheckIdentity reports whether a route without credentials of its own may send the credentials of the
 // node to an endpoint that it names.
 func (c *Cloud) CheckIdentity(r *Rules) error {
 	if r.CheckVariable(c.variable) == nil {

@@ -43,7 +43,7 @@ func parseDestination(text string) (destination, error) {
 	return destination{host: strings.ToLower(host), port: port}, nil
 }
 
-// cloud is where AWS instances get their credentials over IPv6. Its IPv4 address, and those of the
+// cloud is where AWS instances get their credentials over IPv6. Its IPv4 address, and the addresses of the
 // other clouds, are link-local.
 var cloud = netip.MustParseAddr("fd00:ec2::254")
 

@@ -30,7 +30,7 @@ const (
 const lengthBytes = 8
 
 // Packer compresses and encrypts one member after another. A member is an object, a part, or what is
-// appended to a file at a time. The methods are those of compress.Packer.
+// appended to a file at a time. It has the methods of compress.Packer.
 type Packer interface {
 	Add(to io.Writer, block []byte) error
 	EndMember(to io.Writer) error

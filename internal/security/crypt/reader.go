@@ -103,7 +103,7 @@ func (d *reader) readMember(p []byte) (int, error) {
 
 	n, err := d.decoder.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		// The frame is complete, so the error must not look like that of a file that is cut off.
+		// The frame is complete, so the error must not suggest a file that is cut off.
 		err = fault.Permanent(errors.New("cannot decompress the decrypted data: "+err.Error()), "set the compression that it was written with")
 	}
 

@@ -52,7 +52,7 @@ type Meter struct {
 
 // Cut is where a step has stopped.
 type Cut struct {
-	// LastOrdinal is that of the last record that the step has processed, and End the position after it.
+	// LastOrdinal is the number of the last record that the step has processed, and End the position after it.
 	LastOrdinal int64
 	End         message.Position
 }

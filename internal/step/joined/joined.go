@@ -1,9 +1,11 @@
 // Package joined takes each record of a batch through several neighboring steps at once. The steps share one index
 // of its fields, and its text is built when it leaves them.
 //
-// The results, errors and counters are those of the steps alone. Run only works them out, and leaves the batch as it
+// The results, errors and counters are the same as with each step alone. Run only works them out, and leaves the batch as it
 // is. So it can give up at any record, and each step then processes the batch by itself. Otherwise the caller applies
 // the outcomes step by step, in the order in which the steps alone would have dropped and refused records.
+//
+// It gives up for changes, large records and errors that stop the route.
 package joined
 
 import (

@@ -1,5 +1,7 @@
 // Package sparecpu lets pure steps use the CPUs that a node has to spare.
 //
+// If all steps of a run are pure, it adds workers under load.
+//
 // Routes take turns. Each route can always run the pure steps of one batch. Further batches wait for a free CPU,
 // which goes to the route that uses the fewest. Other steps and handlers run without turns.
 package sparecpu

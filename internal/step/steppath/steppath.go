@@ -43,7 +43,7 @@ func Through(spec *route.Spec, config any) (paths []Path) {
 	return paths
 }
 
-// Middlewares returns those of the input and of the way to each output. One that several outputs share comes several times.
+// Middlewares returns the steps of the input and of the way to each output. One that several outputs share comes several times.
 func Middlewares(spec *route.Spec) []route.Middleware {
 	steps := slices.Clone(spec.Input.Middlewares)
 	for _, leg := range spec.Outputs() {

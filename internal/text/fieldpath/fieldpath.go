@@ -29,7 +29,7 @@ type Step struct {
 // Syntax is the first way in which a setting reads a text.
 type Syntax func(text string) (Path, error)
 
-// Readings returns the paths that a text may mean, in their order: that of the setting's syntax, that of the
+// Readings returns the paths that a text may mean, in their order: the path in the setting's syntax, the path in the
 // other spellings, and a top-level field with the text as its name. Only the first may have wildcards.
 func Readings(text string, syntax Syntax) (paths []Path, err error) {
 	add := func(path Path) {

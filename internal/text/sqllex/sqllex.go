@@ -26,7 +26,7 @@ type Dialect struct {
 	hasEscapeTexts  bool // E'…'
 }
 
-// The dialects. MySQL is also that of MariaDB, with the default sql_mode.
+// The dialects. MySQL also stands for MariaDB, with the default sql_mode.
 var (
 	Postgres   = Dialect{endsLineAtCR: true, nestsComments: true, hasDollarQuotes: true, hasEscapeTexts: true}
 	MySQL      = Dialect{Quotes: "`", Escaping: `'"`, lineComments: []string{"#"}, dashesNeedSpace: true}

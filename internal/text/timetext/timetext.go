@@ -34,13 +34,13 @@ func Scan(text []byte, order string) (Parts, bool) {
 	return s.read(order)
 }
 
-// ScanAny reads all forms that begin with the year: those of Scan, and others such as 20260403T1000.
+// ScanAny reads all forms that begin with the year: the forms of Scan, and others such as 20260403T1000.
 func ScanAny(text []byte) (Parts, bool) {
 	s := scanner{rest: bytes.TrimSpace(text), isLenient: true}
 	return s.read("")
 }
 
-// Parse is ScanAny for the days that exist, up to the year 9999. zone applies if the text has no offset, and is that of the result.
+// Parse is ScanAny for the days that exist, up to the year 9999. zone applies if the text has no offset, and is the result's zone.
 func Parse(text string, zone *time.Location) (time.Time, bool) {
 	parts, ok := ScanAny(unsafe.Slice(unsafe.StringData(text), len(text)))
 	t, isDay := parts.Time()

@@ -1,7 +1,7 @@
 // Package timeline tells how long ago a coordinator reached a revision, by the clock of this process.
 //
 // All changes share one sequence of revisions. So any answer of the coordinator dates all changes up to its
-// revision, also those of keys that the process doesn't watch.
+// revision, also changes of keys that the process doesn't watch.
 package timeline
 
 import (

@@ -3,6 +3,18 @@
 // A log and its rotated files are one partition. Positions name the file, so a run finds it under its new name.
 // Under its own name, a file is known by its inode and its first 4 KiB. Under another one, it needs proof (log_proof.go).
 //
+// A position in a text file has the file's inode, its creation time, and a CRC-32C of its text up to the end of the
+// batch. It moves to another name only if one of the two proofs holds there. Names and times just choose the
+// candidates. Until the first commit, the claim has a checksum, or for an empty log the rotated files that exist. The
+// lister of a route keeps its logs open, and runs on that node read from these descriptors what they can't find by
+// name.
+//
+// A rotated file may also be a partition of its own. Before it begins, it looks at the log's checkpoint, which also
+// lists the last files that the log has finished.
+//
+// A drop folder asks the kernel for writers, with a lease or inotify. Without proof that there is none, a taken file
+// stays open until it is quiet. If it grows, a position names it again.
+//
 // # Rotated files
 //
 //	logrotate         app.log.1, app.log-20270101, app.1.log
