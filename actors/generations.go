@@ -107,7 +107,7 @@ func (c *claimedRun) describeError(err error) error {
 		return err
 	}
 
-	return fmt.Errorf("an output is ahead, so the previous version of the route runs until the others have caught up (to fix one of them, restore the previous conditions and middlewares first): %w", err)
+	return fmt.Errorf("an output is ahead, so the previous version of the route runs until the others have caught up (to fix one of them, restore the previous conditions and steps first): %w", err)
 }
 
 // behindError says that the route can't change yet, because an output is ahead of another one.

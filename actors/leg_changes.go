@@ -15,8 +15,8 @@ import (
 
 const untilCaughtUp = " until all outputs have caught up; you may fix their endpoints or add a dlq"
 
-var errSwitchChanged = connectors.Permanent(errors.New("the switch or a middleware before it changed while this output is ahead of another one, so records would be skipped or written twice"),
-	"restore the previous conditions and middlewares"+untilCaughtUp)
+var errSwitchChanged = connectors.Permanent(errors.New("the switch or a step before it changed while this output is ahead of another one, so records would be skipped or written twice"),
+	"restore the previous conditions and steps"+untilCaughtUp)
 
 // assignRecords matches each leg to a stored leg, by endpoint, target or name, and gives it that leg's
 // record. replaces decides about the rest. isOther forbids a match with another target. previous has the

@@ -110,7 +110,7 @@ func TestARegistryRefusesTypesThatContradictThemselves(t *testing.T) {
 	}
 
 	step := connectors.MiddlewareType{MiddlewareType: route.MiddlewareType{Name: "own", NewConfig: config, Input: true}}
-	if got := refusal(with, nil, step); got != `connectors: middleware "own" has no Capabilities` {
+	if got := refusal(with, nil, step); got != `connectors: step "own" has no Capabilities` {
 		t.Errorf("got %q", got)
 	}
 }

@@ -24,7 +24,7 @@ func (r *Registry) Merge(other *Registry) (*Registry, error) {
 
 	for _, name := range other.MiddlewareNames() {
 		if first, twice := r.middlewares[name]; twice && first.Yields == other.middlewares[name].Yields {
-			return nil, fmt.Errorf("two handlers or middlewares have the name %q", name)
+			return nil, fmt.Errorf("two handlers or steps have the name %q", name)
 		}
 	}
 

@@ -211,7 +211,7 @@ func checkTypes(endpoints []Type, middlewares []MiddlewareType) {
 
 	for _, t := range middlewares {
 		if err := t.contradiction(); err != nil {
-			panic(fmt.Sprintf("connectors: middleware %q %v", t.Name, err))
+			panic(fmt.Sprintf("connectors: step %q %v", t.Name, err))
 		}
 	}
 }
@@ -230,7 +230,7 @@ func (r *Registry) addTypes(endpoints []Type, middlewares []MiddlewareType) *Reg
 	for _, t := range middlewares {
 		first, twice := out.middlewares[t.Name]
 		if twice && first.Yields == t.Yields {
-			panic(fmt.Sprintf("connectors: middleware %q registered twice", t.Name))
+			panic(fmt.Sprintf("connectors: step %q registered twice", t.Name))
 		}
 
 		if !twice || first.Yields {
@@ -409,7 +409,7 @@ func (r *Registry) Stages(spec *route.Spec, middlewares []route.Middleware, dlq 
 	for _, m := range slices.Backward(middlewares) {
 		t, ok := r.middlewares[m.Type]
 		if !ok {
-			return out, Permanent(fmt.Errorf("route %s: unknown middleware %q", spec.Name, m.Type), "")
+			return out, Permanent(fmt.Errorf("route %s: unknown step %q", spec.Name, m.Type), "")
 		}
 
 		declared := Declared{Type: m.Type, Middleware: t.Capabilities(m.Config)}

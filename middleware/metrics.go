@@ -26,7 +26,7 @@ type MetricsConfig struct{ side route.Side }
 // Summary implements route.Summarizer.
 func (*MetricsConfig) Summary() string {
 	return "Measures each call to the endpoint, by route, partition and side. `/metrics` then has `mqb_endpoint_messages_total{result=\"ok\"|\"failed\"}`, `mqb_endpoint_errors_total` for calls that failed completely, and the histogram `mqb_endpoint_call_seconds`.\n\n" +
-		"A call on an input is one read, with the time that it waits for data. A call on an output is one attempt to write, commit or publish. You do not need this middleware to count records: see `mqb_records_total`."
+		"A call on an input is one read, with the time that it waits for data. A call on an output is one attempt to write, commit or publish. You do not need this step to count records: see `mqb_records_total`."
 }
 
 // Validate checks the configuration.

@@ -25,5 +25,5 @@ type ParallelConfig struct {
 
 // Summary implements route.Summarizer.
 func (*ParallelConfig) Summary() string {
-	return "Runs the middlewares of the route for several batches at the same time, for example while a `lookup` waits for answers. Messages keep their order. The route's `concurrency` does the same, and the larger number applies. Routes with a `deduplication`, an `aggregate`, a `delay` or a `limiter` work on one batch at a time."
+	return "Runs the steps of the route for several batches at the same time, for example while a `lookup` waits for answers. Messages keep their order. The route's `concurrency` does the same, and the larger number applies. Routes with a `deduplication`, an `aggregate`, a `delay` or a `limiter` work on one batch at a time."
 }

@@ -173,7 +173,7 @@ func (m *mapping) compileValue(v any, path string) (n mapNode, err error) {
 			m.payload = m.payload || token.Namespace == "payload"
 			m.keyText = m.keyText || token.Namespace == "message" && token.Selector == "key" && !token.Base64
 			if token.IsMessageID() {
-				return n, &route.ConfigError{Field: path, Msg: "${message:id} is not available in middlewares", Hint: "use ${metadata:mqb.id} after the middleware id"}
+				return n, &route.ConfigError{Field: path, Msg: "${message:id} is not available in steps", Hint: "use ${metadata:mqb.id} after the step id"}
 			}
 		}
 

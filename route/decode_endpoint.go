@@ -168,10 +168,10 @@ func (d *decoder) decodeMiddlewares(n *node, side Side, path string) []Middlewar
 		case item.kind == mappingNode && len(item.entries) > 1:
 			second := item.entries[1]
 			d.failAt(second.line, second.col, joinPath(path, second.key), fmt.Sprintf("a second name beside %q", item.entries[0].key),
-				"each middleware is its own list item; its keys stand one level deeper")
+				"each step is its own list item; its keys stand one level deeper")
 			continue
 		default:
-			d.fail(item, path, "must be a mapping with one middleware name", "")
+			d.fail(item, path, "must be a mapping with one step name", "")
 			continue
 		}
 
@@ -208,11 +208,11 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 	t, ok := d.types.Middleware(e.key)
 	switch {
 	case !ok:
-		d.failUnknownType(e, path, "unknown middleware", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
+		d.failUnknownType(e, path, "unknown step", cmp.Or(didYouMean(e.key, d.types.MiddlewareNames()),
 			"one of "+strings.Join(d.types.MiddlewareNames(), ", ")))
 		return Middleware{}, false
 	case t.IsHandler:
-		d.failAt(e.line, e.col, path, fmt.Sprintf("%q is a handler, not a middleware", e.key), "write handler: "+e.key+" beside input and output")
+		d.failAt(e.line, e.col, path, fmt.Sprintf("%q is a handler, not a step", e.key), "write handler: "+e.key+" beside input and output")
 		return Middleware{}, false
 	case side == Input && !t.Input, side == Output && !t.Output:
 		other := Input
@@ -220,7 +220,7 @@ func (d *decoder) middlewareConfig(e *entry, side Side, path string) (Middleware
 			other = Output
 		}
 
-		d.failAt(e.line, e.col, path, fmt.Sprintf("middleware %q cannot stand on an %s", e.key, side), fmt.Sprintf("move it to the %s", other))
+		d.failAt(e.line, e.col, path, fmt.Sprintf("step %q cannot stand on an %s", e.key, side), fmt.Sprintf("move it to the %s", other))
 		return Middleware{}, false
 	}
 

@@ -276,7 +276,7 @@ func TestDecodeRefuses(t *testing.T) {
 		"typo of middlewares":        {"input:\n  static: x\n  middleware: []\n", "3:3", `did you mean "middlewares"?`},
 		"only an output":             {"input: {static: x}\noutput:\n  middlewares: []\n", "3:3", "needs the name of an endpoint"},
 		"cannot be an input":         {"input: {null: null}\n", "1:9", "cannot be an input"},
-		"unknown middleware":         {"input:\n  static: x\n  middlewares:\n    - fliter: a\n", "4:7", `did you mean "filter"?`},
+		"unknown step":               {"input:\n  static: x\n  middlewares:\n    - fliter: a\n", "4:7", `did you mean "filter"?`},
 		"middleware on wrong side":   {"input: {static: x}\noutput:\n  null:\n  middlewares:\n    - id: a\n", "5:7", "cannot stand on an output"},
 		"two names in a middleware":  {"input:\n  static: x\n  middlewares:\n    - filter: a\n      id: b\n", "5:7", "one level deeper"},
 		"reserved key":               {broker + "    delayed_ack: true\n", "6:5", "not supported yet"},

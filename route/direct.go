@@ -22,7 +22,7 @@ func (j *legJudge) judgeDirect() {
 		return
 	}
 
-	refuse(len(j.spec.Input.Middlewares)+len(j.spec.Output.Middlewares) > 0, "takes no middlewares and no handler, since the target must equal the source", otherWay)
+	refuse(len(j.spec.Input.Middlewares)+len(j.spec.Output.Middlewares) > 0, "takes no steps and no handler, since the target must equal the source", otherWay)
 	refuse(j.spec.OnError == OnErrorDrop, "can't leave rows out, since the target must equal the source", "remove on_error")
 	refuse(j.spec.CheckpointStore != "" || j.spec.Commit == CommitSeparate, "keeps its position in the target", "remove checkpoint_store and commit")
 	if pair, ok := j.spec.Input.Config.(OutputChecker); ok {

@@ -113,7 +113,7 @@ func (j *legJudge) judgeKey() *keyVerdict {
 		return &keyVerdict{RecordKey: key, obstacle: key.Obstacle}
 	}
 
-	return &keyVerdict{RecordKey: key, obstacle: j.traceKey(key.Parts), raise: "a key from a field of the record, which no middleware varies"}
+	return &keyVerdict{RecordKey: key, obstacle: j.traceKey(key.Parts), raise: "a key from a field of the record, which no step varies"}
 }
 
 // absorbsRepeats reports whether the output recognizes each repeat by a key from the record.
@@ -230,7 +230,7 @@ func (j *legJudge) checkRedelivery() {
 	case len(j.inboxKeyStages()) > 0:
 		j.limitByRepeats("a key of deduplication that each message has, such as ${payload:order_id}")
 	case j.sink.Inbox && !j.source.StableIdentity:
-		j.limitByRepeats("the middleware id on the input, with an id that each message has")
+		j.limitByRepeats("the step id on the input, with an id that each message has")
 	case j.key != nil && j.sink.Repeat != RepeatByTransaction:
 		// Only the key counts, see checkKey.
 	case !j.source.StableIdentity || j.sink.Repeat != RepeatByKey:

@@ -134,7 +134,7 @@ func TestInfer(t *testing.T) {
 
 		{"amqp inbox filter", exactly, ""},
 		{"memory inbox id", exactly, ""},
-		{"memory inbox", least, "the middleware id"},
+		{"memory inbox", least, "the step id"},
 		{"amqp inbox split", least, "an input that resumes"}, // several rows with one id
 		{"amqp inbox commit=separate", least, "commit: auto"},
 		{"core inbox", most, "an input that resumes"},

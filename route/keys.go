@@ -20,7 +20,7 @@ import "time"
 type routeKeys struct {
 	Description        string         `yaml:"description" doc:"A free-form description."`
 	Enabled            bool           `yaml:"enabled" default:"true" doc:"Set to false to stop the route and keep its definition and position."`
-	Concurrency        int            `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Middleware workers per partition. Without this key, steps that only compute get [more workers under load](../routes.md#workers). Messages keep their order. Routes with a delay, a limiter or a stateful middleware use one worker."`
+	Concurrency        int            `yaml:"concurrency" default:"1" min:"1" max:"1000000" doc:"Workers for the steps of each partition. Without this key, steps that only compute get [more workers under load](../routes.md#workers). Messages keep their order. Routes with a delay, a limiter or a stateful step use one worker."`
 	Partitions         int            `yaml:"partitions" default:"1" min:"1" max:"1000" doc:"Number of consumers of a queue, spread over the nodes. Other inputs refuse the key, or warn that it has no effect."`
 	BatchSize          int            `yaml:"batch_size" default:"1024" min:"1" max:"1000000" doc:"Maximum number of messages in a batch."`
 	ExitOnEmpty        bool           `yaml:"exit_on_empty" default:"false" doc:"Finish the route when its input ends, instead of waiting for more."`

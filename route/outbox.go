@@ -275,7 +275,7 @@ func (o *Outbox) describeIntake(leg LegPromise, types Types) LegPromise {
 	case o.Identity == OutboxByOwnID:
 		leg.Conditions = append(leg.Conditions, "each message has the fields that its id is made of")
 	case o.Identity == OutboxByMessageID:
-		leg.Raise = "the middleware id on the input, with an id that each message has"
+		leg.Raise = "the step id on the input, with an id that each message has"
 	}
 
 	return leg

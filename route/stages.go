@@ -57,7 +57,7 @@ func (j *legJudge) listedStages() []stage {
 
 // checkStages checks whether the middlewares produce the same batch after a restart.
 func (j *legJudge) checkStages() {
-	const question = "Do the middlewares give the same result after a restart?"
+	const question = "Do the steps give the same result after a restart?"
 	if len(j.stages) == 0 {
 		return
 	}

@@ -113,7 +113,7 @@ func TestWrongURIsAreRefusedWithTheNearestName(t *testing.T) {
 		"postgres://u:geheim@h/d?tabel=x": `unknown key "tabel" (did you mean "table"?)`,
 		"postgres://h/d?columns=auto":     "input.sqlx.columns: is not supported yet",
 		"pulsar://h/x":                    `endpoint "pulsar" is not built yet (built are broker, kafka, static`,
-		"a.csv|fliter?x":                  `unknown middleware (did you mean "filter"?)`,
+		"a.csv|fliter?x":                  `unknown step (did you mean "filter"?)`,
 		"a.csv?csv.x=1":                   "input.file.csv.x: unknown key",
 		"postgres://h/d?table=${UNSET}":   "variable UNSET is not set and has no default",
 		"null:x":                          `null: takes nothing before its query`,

@@ -125,7 +125,7 @@ func (d *DeadLetters) processLetters(ctx context.Context, claim *connectors.Clai
 	for _, stage := range d.Stages[len(d.chain):] {
 		middleware, err := stage.Open(ctx, *claim)
 		if err != nil {
-			return nil, fmt.Errorf("open middleware of the dlq: %w", err)
+			return nil, fmt.Errorf("open step of the dlq: %w", err)
 		}
 
 		d.chain = append(d.chain, middleware)
@@ -136,12 +136,12 @@ func (d *DeadLetters) processLetters(ctx context.Context, claim *connectors.Clai
 		err := middleware.Process(ctx, batch)
 		if refused, ok := errors.AsType[*connectors.RowsError](err); ok {
 			place, _ := batch.Meta(refused.Rows[0].Index, letter.MetaPlace)
-			return nil, connectors.Permanent(fmt.Errorf("a middleware of the dlq refused %s: %w", place, refused.Rows[0].Err),
+			return nil, connectors.Permanent(fmt.Errorf("a step of the dlq refused %s: %w", place, refused.Rows[0].Err),
 				"fix or remove it; a transform accepts any record with on_error: pass_through")
 		}
 
 		if err != nil {
-			return nil, fmt.Errorf("middleware of the dlq: %w", err)
+			return nil, fmt.Errorf("step of the dlq: %w", err)
 		}
 	}
 

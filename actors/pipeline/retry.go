@@ -297,7 +297,7 @@ func (r *outputRun) withTimeout(ctx context.Context) (context.Context, context.C
 // keeps their order, but a service that fails now and then gets each message many times.
 func (r *retrier) suggestRetry(repeated int) {
 	if repeated > 0 && r.policy.Retry == nil && !r.isStateful {
-		r.claim.Log.Warn("messages after a failed one are sent again (add the middleware retry, which repeats only failed ones)", "messages", repeated)
+		r.claim.Log.Warn("messages after a failed one are sent again (add the step retry, which repeats only failed ones)", "messages", repeated)
 	}
 }
 

@@ -143,7 +143,7 @@ func (d definition) positionChanges(next definition) []string {
 	if !slices.EqualFunc(d.ordinalMiddlewares, next.ordinalMiddlewares, func(a, b route.Middleware) bool {
 		return a.Type == b.Type && reflect.DeepEqual(a.Config, b.Config)
 	}) {
-		out = append(out, "the middlewares that split or hold records changed")
+		out = append(out, "the steps that split or hold records changed")
 	}
 
 	if !d.sameOutputs(next) {

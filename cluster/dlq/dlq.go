@@ -89,7 +89,7 @@ func Open(cfg Config) (q *Queue, err error) {
 	}
 
 	//advice:none it says where letters come from, and names no record
-	return nil, fmt.Errorf("route %s has no dlq (add the middleware dlq to its output; in a cluster, mqbctl dlq set-aside takes a record that blocks it)", cfg.Spec.Name)
+	return nil, fmt.Errorf("route %s has no dlq (add the step dlq to its output; in a cluster, mqbctl dlq set-aside takes a record that blocks it)", cfg.Spec.Name)
 }
 
 func deadLetterEndpoints(spec *route.Spec) (endpoints []*route.Endpoint) {
@@ -290,7 +290,7 @@ func writesFiles(leg route.OutputLeg) bool {
 func (q *Queue) checkReplay() error {
 	for _, p := range q.places {
 		if p.editor != "" {
-			return fmt.Errorf("cannot replay: the middleware %s of the dlq has changed its letters (read them with a route that undoes it)", p.editor)
+			return fmt.Errorf("cannot replay: the step %s of the dlq has changed its letters (read them with a route that undoes it)", p.editor)
 		}
 	}
 

@@ -56,7 +56,7 @@ func TestTheNodeDecidesAboutTypesThatMqbctlLacks(t *testing.T) {
 		{"apply -", strings.Replace(file, "topic", "topci", 1), toNode, 3, []string{"stdin:3:21:", `did you mean "topic"`}},
 		{"apply -", strings.Replace(file, "LEDGER_TOPIC", "LEDGER_UNSET", 1), toNode, 3, []string{"variable LEDGER_UNSET is not set"}},
 		{"validate -", "r: {input: {memory: a}, handler: {score: {}}, output: {memory: b}}", nil, 3, []string{"unknown handler", "add --server"}},
-		{"validate -", "r: {input: {memory: a, middlewares: [score: {}]}, output: {memory: b}}", nil, 3, []string{"unknown middleware", "add --server"}},
+		{"validate -", "r: {input: {memory: a, middlewares: [score: {}]}, output: {memory: b}}", nil, 3, []string{"unknown step", "add --server"}},
 		{"apply -", file, toNode, 0, []string{"created"}},
 		{"routes", "", toNode, 0, []string{"ledger"}},
 		{"routes pay", "", toNode, 0, []string{"books"}},

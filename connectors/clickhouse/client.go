@@ -130,7 +130,7 @@ var remedies = map[int]string{
 	164:              "the user or the server is read-only",
 	241:              "the server has too little memory for the insert; use a smaller batch_size",
 	242:              "the replica has lost its connection to Keeper",
-	codeTooManyParts: "the table gets too many small inserts; add the middleware buffer, or set async_insert: true",
+	codeTooManyParts: "the table gets too many small inserts; add the step buffer, or set async_insert: true",
 	497:              "give the user INSERT and SELECT on the table",
 	516:              "check username and password",
 }

@@ -17,7 +17,7 @@ func TestSettingsWithoutAnEffectAreRefused(t *testing.T) {
 		{`file: {path: in.jsonl}`, target, "", "both the input and the only output"},
 		{source, `fanout: [{` + target + `}, {"null": {}}]`, "", "both the input and the only output"},
 		{`file: {path: in.jsonl}`, `"null": {}, middlewares: [{dlq: {endpoint: {` + target + `}}}]`, "", "cannot hold dead letters"},
-		{source + `, middlewares: [{filter: "a > 1"}]`, target, "", "takes no middlewares"},
+		{source + `, middlewares: [{filter: "a > 1"}]`, target, "", "takes no steps"},
 		{source, target, "on_error: drop", "can't leave rows out"},
 		{source, target, `checkpoint_store: "postgres://h/c"`, "keeps its position in the target"},
 		{`sync: {url: "postgres://h/a", connections: 2}`, target, "", "is a setting of the output"},

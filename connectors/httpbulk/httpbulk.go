@@ -1,6 +1,11 @@
 // Package httpbulk is the "http_bulk" endpoint: services that take many JSON documents in one HTTP
 // request, mainly search engines, and APIs that list them page by page. The endpoints "elasticsearch", "meilisearch", "qdrant" and
 // "typesense" are the same with the requests filled in.
+//
+// With read.since, one reading of a list is a pass. The position has its cursor, its mark and the newest time so far.
+// The mark moves at the end of a pass, to the lesser of that time and the Date of the first answer. Otherwise a later
+// page could carry it past a change on an earlier one. Passes overlap, so the position between two has checksums of
+// the newest records.
 package httpbulk
 
 import (
@@ -27,7 +32,7 @@ type Config struct {
 	Read         *Read       `yaml:"read" doc:"Input: the request that reads a page of records."`
 	Upsert       *Upsert     `yaml:"upsert" doc:"The request that writes documents."`
 	Delete       *Delete     `yaml:"delete" doc:"The request that deletes documents."`
-	Query        *Query      `yaml:"query" doc:"The request for the lookup middleware. Use it instead of upsert and delete."`
+	Query        *Query      `yaml:"query" doc:"The request for the lookup step. Use it instead of upsert and delete."`
 	Operation    string      `yaml:"operation" template:"true" doc:"A template that says what to do with a message, such as ${metadata:postgres.operation}. Without it, each message is a document to write."`
 	DeleteValues []string    `yaml:"delete_values" default:"delete,d" doc:"The operations that delete."`
 	MaxBytes     route.Bytes `yaml:"max_request_bytes" default:"10MiB" min:"1" doc:"The largest body. A larger batch is sent as several requests."`

@@ -47,7 +47,7 @@ type Embeddings struct {
 
 // Summary implements route.Summarizer.
 func (*Embeddings) Summary() string {
-	return "Returns the embedding of a text, for the middleware `lookup` or for `request`. It asks once for a whole batch. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
+	return "Returns the embedding of a text, for the step `lookup` or for `request`. It asks once for a whole batch. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
 }
 
 // AnswerLookups prepares the endpoint for the lookup middleware.
@@ -100,7 +100,7 @@ type Chat struct {
 
 // Summary implements route.Summarizer.
 func (*Chat) Summary() string {
-	return "Returns a language model's reply, for the middleware `lookup` or for `request`. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
+	return "Returns a language model's reply, for the step `lookup` or for `request`. Any server with OpenAI's interface will do, such as Ollama, vLLM or llama.cpp."
 }
 
 // AnswerLookups prepares the endpoint for the lookup middleware.

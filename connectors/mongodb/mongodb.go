@@ -106,7 +106,7 @@ func (c *Config) Validate(side route.Side) (errs []error) {
 	if c.ReceiveQuery != "" {
 		_, problem := jsontext.Check([]byte(c.ReceiveQuery))
 		refuse(problem != jsontext.OK || strings.TrimSpace(c.ReceiveQuery)[0] != '{', "receive_query", "is not a JSON object", "")
-		refuse(!c.isQueue() && c.Consume != consumeSnapshot, "receive_query", "does not work with changes", "use the middleware filter")
+		refuse(!c.isQueue() && c.Consume != consumeSnapshot, "receive_query", "does not work with changes", "use the step filter")
 	}
 
 	if side == route.Output && route.IsTemplate(c.Collection) {

@@ -86,7 +86,7 @@ func (w *writer) digestOf(name string, sp *spool) string {
 	}
 
 	if w.claim.Log != nil {
-		w.claim.Log.Warn("an earlier build promised part "+name+" with other content: it gets the present results of the middlewares", logging.Surprise)
+		w.claim.Log.Warn("an earlier build promised part "+name+" with other content: it gets the present results of the steps", logging.Surprise)
 	}
 
 	return check.promise.Digest

@@ -36,7 +36,7 @@ func (c *Config) FromScalar(s string) error {
 
 // Summary implements route.Summarizer.
 func (*Config) Summary() string {
-	return "An input repeats the same record, or gives it once in each run of a `schedule`. An output answers each message with the body, for a caller or for the middleware `lookup`."
+	return "An input repeats the same record, or gives it once in each run of a `schedule`. An output answers each message with the body, for a caller or for the step `lookup`."
 }
 
 // TakesLetters says that this output keeps no dead letters.

@@ -27,5 +27,5 @@ func checkFormat(ctx context.Context, store Store) error {
 		return fmt.Errorf("load the state: another program wrote the key %s (delete it)", formatKey)
 	}
 
-	return stateformat.Check("the state of the middleware", stored, format)
+	return stateformat.Check("the state of the step", stored, format)
 }

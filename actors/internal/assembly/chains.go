@@ -51,7 +51,7 @@ func openMiddlewares(ctx context.Context, stages []connectors.Stage, claim conne
 	for _, stage := range stages {
 		middleware, err := stage.Open(ctx, WithOwnCalls(claim))
 		if err != nil {
-			return chain, fmt.Errorf("open middleware: %w", err)
+			return chain, fmt.Errorf("open step: %w", err)
 		}
 
 		if listed, ok := stage.(ListedStage); ok && listed.share != nil {

@@ -208,7 +208,7 @@ func (r *Replayer) entryOf(l *letter.Letter, at string) (name, obstacle string) 
 	case isRaw && int64(len(l.Payload)) > r.rt.Spec.MaxRecordBytes:
 		return "", "the record is larger than max_record_bytes (raise that, or use --edit)"
 	case r.cfg.LacksInput && at == "" && name != "" && !strings.HasPrefix(name, letter.EntryOutput):
-		return "", "the record has not passed the middlewares of the input (add --from SRC, and --copy-filter if the copy had a --filter)"
+		return "", "the record has not passed the steps of the input (add --from SRC, and --copy-filter if the copy had a --filter)"
 	case isRaw || name == "":
 		name = letter.EntryInput
 	}

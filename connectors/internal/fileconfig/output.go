@@ -35,7 +35,7 @@ func (c *Config) TakesLetters(output any) *route.ConfigError {
 	case c.IsTyped():
 		return refuse("format", "a letter keeps a payload that fits no schema", "use format: json, and a name such as rejected.jsonl")
 	case c.Encryption != nil:
-		return refuse("encryption", "several writers cannot share an encrypted file", "use object_store with encryption, or the middleware encryption on the dlq")
+		return refuse("encryption", "several writers cannot share an encrypted file", "use object_store with encryption, or the step encryption on the dlq")
 	case compression != compress.None:
 		return refuse("compression", "several writers cannot share a compressed file", "leave compression out, and .gz, .zst and .lz4")
 	case c.IsCSV() && !c.CSV.Header && len(c.CSV.Columns) == 0:

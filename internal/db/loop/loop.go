@@ -157,7 +157,7 @@ func (c Checker) judge(found Finding, getsRemovals bool) (Result, error) {
 
 	result.Warning = fmt.Sprintf("the input may capture what the output writes to %s, so changes may loop forever (make sure that the route skips its own writes)", found.Table)
 	if result.keepsRows = getsRemovals; getsRemovals {
-		result.Warning += "; rows that are deleted or stop matching a condition may stay there (for a mirror, leave that table out of the input)"
+		result.Warning += "; rows that are deleted or stop matching a condition may stay there (to have them deleted, leave that table out of the input)"
 	}
 
 	return result, nil

@@ -89,7 +89,7 @@ func (s *Session) FindWeaknesses(ctx context.Context) (found []durable.Weakness,
 
 		if lacks != nil {
 			found = append(found, durable.Weakness{
-				Problem: "the server " + address + " can lose the keys of middlewares, since " + strings.Join(lacks, ", and "),
+				Problem: "the server " + address + " can lose the keys of steps, since " + strings.Join(lacks, ", and "),
 				Advice:  "change its configuration file, and run (with your login)", Fix: strings.Join(commands, " && "),
 			})
 		}

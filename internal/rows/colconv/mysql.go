@@ -24,7 +24,7 @@ func (c *Converter) checkMySQL(v Value, to *message.Column) error {
 		return Unfit(v, to) // as the key of a DELETE, MariaDB would take '12abc' for 12
 	case to.Type == message.TypeTime && !bytes.Contains(v.Text, []byte(":")) && string(v.Text) != "0" && !c.rounds():
 		return Inexact(v, to) // 3600 would become 00:36:00
-	case to.Native == "json" && !c.rounds(): // that of MariaDB is a longtext
+	case to.Native == "json" && !c.rounds(): // MariaDB's JSON is a longtext
 		return c.checkJSONNumbers(v, to)
 	case to.Type == message.TypeInt && strings.HasPrefix(to.Native, "year"):
 		if len(v.Text) <= 2 && string(v.Text) != "0" { // the server would add a century

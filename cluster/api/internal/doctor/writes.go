@@ -74,7 +74,7 @@ func findTinyWrites(rates wire.WriteRates, commitsInOutput func() bool) (detail,
 	detail = fmt.Sprintf("it commits %.0f times a second, with %s on average", rates.Commits, wording.Count(int64(math.Round(rates.Records/rates.Commits)), "record"))
 	switch {
 	case commitsInOutput():
-		return detail, "if records may arrive later, add the middleware buffer: {max_delay_ms: 10000, max_messages: 16384} to its output"
+		return detail, "if records may arrive later, add the step buffer: {max_delay_ms: 10000, max_messages: 16384} to its output"
 	case rates.Commits > CommitBound:
 		return detail, "raise its checkpoint_interval, for example to 10s; a crash may then repeat more records"
 	}

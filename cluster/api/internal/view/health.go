@@ -46,7 +46,7 @@ func (s *Snapshot) HealthChecks(route *wire.Route, about map[string]About) []wir
 		h.configuration(),
 		h.owners(),
 		h.part("Input", cause.Input, "It is open, and reports no error."),
-		h.part("Steps", cause.Step, "No middleware stops the route."),
+		h.part("Steps", cause.Step, "No step stops the route."),
 		h.part("Output", cause.Output, written),
 	}
 

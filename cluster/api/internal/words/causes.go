@@ -118,7 +118,7 @@ var wordsByKind = map[cause.Kind]causeWords{
 }
 
 var nameBySide = map[cause.Side]string{
-	cause.Input: "the input", cause.Step: "a middleware", cause.Output: "the output", cause.DeadLetters: "the dlq",
+	cause.Input: "the input", cause.Step: "a step", cause.Output: "the output", cause.DeadLetters: "the dlq",
 	cause.Store: "the checkpoint store", cause.Coordinator: "the coordinator",
 }
 

@@ -193,7 +193,7 @@ other messages go to standard error. The exit code is 1 if a record was not deli
 	f.BoolVar(&o.isFaithful, "faithful", false, "between brokers, or to and from a backup, keep keys, times, properties and the types of headers, and add nothing")
 	f.StringVar(&o.onError, "on-error", "", "`action` for a record that fails if there is no --dlq: stop (default) or drop")
 	f.BoolVar(&o.strict, "strict", false, "refuse records whose fields don't match the columns, instead of dropping fields")
-	f.IntVar(&o.concurrency, "concurrency", 4, "number of middleware workers; records keep their order")
+	f.IntVar(&o.concurrency, "concurrency", 4, "number of workers for the steps; records keep their order")
 	f.IntVar(&o.batchSize, "batch-size", 1024, "maximum number of records in a batch")
 	f.CountVarP(&o.verbose, "verbose", "v", "write log messages; repeat it for debug messages")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with masked secrets, and copy nothing")

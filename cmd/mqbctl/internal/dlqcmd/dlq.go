@@ -235,7 +235,7 @@ func (d *dlqCommands) replayCommand() *cobra.Command {
 		Short: "Send dead letters through the rest of their route",
 		Long: `Send dead letters through the rest of their route, and remove them from the dlq.
 
-Each letter enters at the step that refused it, so no middleware is applied twice and no
+Each letter enters at the step that refused it, so no step is applied twice and no
 other output gets it again. A letter that fails again stays, with its new reason. The
 route may keep running.
 

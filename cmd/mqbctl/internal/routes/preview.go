@@ -68,7 +68,7 @@ Records stop before a lookup, whose requests may have effects, unless you add --
 	}
 	cmd.Flags().IntVarP(&o.limit, "limit", "n", 10, "show at most `n` records")
 	cmd.Flags().Var(&o.since, "since", "start at this time: "+catalog.TimeForms)
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "stop waiting for records, and for each middleware, after this long")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 10*time.Second, "stop waiting for records, and for each step, after this long")
 	cmd.Flags().BoolVar(&o.lookups, "lookups", false, "send the requests of lookup, with any effects that they have")
 	return cmd
 }
