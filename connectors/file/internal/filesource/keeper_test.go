@@ -154,3 +154,23 @@ func TestKeptLogsMakeRoomForOtherWork(t *testing.T) {
 		t.Errorf("%d of 31 lines have arrived", n.committed)
 	}
 }
+
+// An operator fixes the bad record that a route has stopped at. The editor replaces the file.
+func TestAnEditOfAnUnfinishedFileIsAGapAndRepeatsNothing(t *testing.T) {
+	for replacement, wantLines := range map[string]int{"first line\nfixed line\n": 1, "other line\n": 3} {
+		n := keptLogs(t, 1)
+		n.settle()
+		n.killAll()
+
+		path := filepath.Join(n.dir, "pod0x.log")
+		n.awaitTick()
+		must(t, os.WriteFile(path, []byte("first line\nbad line\n"), 0o644))
+		must(t, os.WriteFile(path+".new", []byte(replacement), 0o644))
+		must(t, os.Rename(path+".new", path))
+		n.settle()
+
+		if gap := n.shuffled()[0].err; n.committed != wantLines || (gap != nil) != (wantLines == 1) {
+			t.Errorf("after %q, %d lines have arrived, want %d; gap: %v", replacement, n.committed, wantLines, gap)
+		}
+	}
+}

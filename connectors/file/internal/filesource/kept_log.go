@@ -93,6 +93,10 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 			return false, l.unreadGap()
 		}
 
+		if err := l.checkNotEdited(ctx, view); err != nil {
+			return false, err
+		}
+
 		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
 			return isOpen, err
 		}
@@ -103,6 +107,25 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 	}
 
 	return l.openNextKept(ctx, view)
+}
+
+// checkNotEdited returns a gap if the file at the path begins with all that was read. Reading both files would repeat that.
+func (l *RotatedLog) checkNotEdited(ctx context.Context, view *logView) error {
+	if view.live == nil || !l.at.Sum.HasText() {
+		return nil
+	}
+
+	f, err := view.live.open()
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	if text, err := l.source.sumText(ctx, f, l.at.Sum.End); err != nil || text.Sum != l.at.Sum {
+		return err
+	}
+
+	return l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by a file that begins with the records read so far, as an editor does", l.path)), view)
 }
 
 // hasMissed reports whether the position's file, in a state, has more than was read.

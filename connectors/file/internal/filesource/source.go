@@ -3,26 +3,14 @@
 // A log and its rotated files are one partition. Positions name the file, so a run finds it under its new name.
 // Under its own name, a file is known by its inode and its first 4 KiB. Under another one, it needs proof (log_proof.go).
 //
-// A position in a text file has the file's inode, its creation time, and a CRC-32C of its text up to the end of the
-// batch. It moves to another name only if one of the two proofs holds there. Names and times just choose the
-// candidates. Until the first commit, the claim has a checksum, or for an empty log the rotated files that exist. The
-// lister of a route keeps its logs open, and runs on that node read from these descriptors what they can't find by
-// name.
-//
-// A rotated file may also be a partition of its own. Before it begins, it looks at the log's checkpoint, which also
-// lists the last files that the log has finished.
-//
-// A drop folder asks the kernel for writers, with a lease or inotify. Without proof that there is none, a taken file
-// stays open until it is quiet. If it grows, a position names it again.
-//
 // # Rotated files
 //
-//	logrotate         app.log.1, app.log-20270101, app.1.log
-//	Python's logging  app.log.1, app.log.2027-01-01
-//	Logback           app.2027-01-01.0.log, app.1.log
-//	Log4j2            app-1.log, app-2027-01-01-1.log
-//	lumberjack        app-2027-01-01T10-00-00.000.log
-//	the kubelet       0.log.20270101-100000
+// A position in a text file has the file's inode, its creation time, and a CRC-32C of its text up to the end of the
+// batch. Until the first commit, the claim has a checksum, or for an empty log the rotated files that exist. The lister
+// of a route keeps its logs open, and runs on that node read from these descriptors what they can't find by name.
+//
+// Names and times only choose the candidates. A rotated file may also be a partition of its own. Before it begins, it
+// looks at the log's checkpoint, which also lists the last files that the log has finished.
 //
 // The proof is the same inode and creation time, or all the text that was read from the log. A header or an empty file
 // proves nothing. Files that were rotated after a proven one are part of the log too, if their names have the same
@@ -42,7 +30,8 @@
 // file of another user or on another file system, it shows only a writer that has written since the route began, and
 // hasn't closed the file. A file that ends in zero bytes isn't read while it has a writer.
 //
-// If a writer may be unseen, a file stays open after it is taken away. The next file of that name doesn't wait for it.
+// mqb asks the kernel for writers, with a lease or inotify. If one may be unseen, a file stays open after it is taken
+// away, and a position names it again if it grows. The next file of that name doesn't wait for it.
 // A run with an end waits instead until such files are 10 s old. They wait together, and older ones don't wait.
 //
 // Record numbers continue from one file of a name to the next, but skip two, or a billion before a corrected file.
