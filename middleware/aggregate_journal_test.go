@@ -146,6 +146,8 @@ func TestReplacedDataCountsAfterAResetOfItsPartition(t *testing.T) {
 		"reset, and then set":      {"a", []run{{"b", 1, true, 4}}},
 		"the same data":            {"a", []run{{"a", 0, true, 3}}},
 		"a file that has grown":    {"a", []run{{"ab", 2, true, 3}}},
+		"a grown log, reset":       {"v1:1:2:4096~eyJh:f0", []run{{"v1:1:2:4096~eyJi:f0", 0, true, 3}}},
+		"another log, reset":       {"v1:1:2:4096~eyJh:f0", []run{{"v1:1:2:4096~eyJi:e1", 0, true, 4}}},
 		"a grown file, set back":   {"a", []run{{"ab", 0, false, 3}}},
 		"upgraded during a reread": {"", []run{{"a", 1, true, 3}}},
 		"reset before upgrading":   {"", []run{{"a", 0, true, 3}}},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -126,8 +127,11 @@ type runStart struct {
 // before a durable position.
 func (r runStart) replaces(head journalHead) bool {
 	hasGoneBack := r.wasReset && r.position < head.Durable
-	return hasGoneBack && head.Source != "" && r.source != head.Source
+	return hasGoneBack && head.Source != "" && sourceNote.ReplaceAllString(r.source, "") != sourceNote.ReplaceAllString(head.Source, "")
 }
+
+// sourceNote matches what a claim adds to the identity of a log. It changes while the log grows.
+var sourceNote = regexp.MustCompile(`~[\w-]+:`)
 
 // begin reads the journal of earlier runs. Positions in replaced data mean nothing for the new data, so
 // the partition then continues under another name, here and in the states.
