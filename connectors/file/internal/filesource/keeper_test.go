@@ -155,22 +155,26 @@ func TestKeptLogsMakeRoomForOtherWork(t *testing.T) {
 	}
 }
 
-// An operator fixes the bad record that a route has stopped at. The editor replaces the file.
+// An operator fixes the bad record that a route has stopped at, in the middle of a batch. The editor replaces the file.
 func TestAnEditOfAnUnfinishedFileIsAGapAndRepeatsNothing(t *testing.T) {
 	for replacement, wantLines := range map[string]int{"first line\nfixed line\n": 1, "other line\n": 3} {
 		n := keptLogs(t, 1)
-		n.settle()
+		path, p := filepath.Join(n.dir, "pod0x.log"), n.shuffled()[0]
+		must(t, os.WriteFile(path, []byte("first line\nbad line\n"), 0o644))
+		must(t, n.open(p))
+
+		batch, err := p.reader.Read(t.Context())
+		must(t, err)
+		p.pending, p.end = []string{"first line"}, batch.PositionAfter(0)
+		n.commit(p)
+		batch.Release()
 		n.killAll()
 
-		path := filepath.Join(n.dir, "pod0x.log")
 		n.awaitTick()
-		must(t, os.WriteFile(path, []byte("first line\nbad line\n"), 0o644))
 		must(t, os.WriteFile(path+".new", []byte(replacement), 0o644))
 		must(t, os.Rename(path+".new", path))
-		n.settle()
-
-		if gap := n.shuffled()[0].err; n.committed != wantLines || (gap != nil) != (wantLines == 1) {
-			t.Errorf("after %q, %d lines have arrived, want %d; gap: %v", replacement, n.committed, wantLines, gap)
+		if n.settle(); n.committed != wantLines || (p.err != nil) != (wantLines == 1) {
+			t.Errorf("after %q, %d lines have arrived, want %d; gap: %v", replacement, n.committed, wantLines, p.err)
 		}
 	}
 }

@@ -93,11 +93,7 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 			return false, l.unreadGap()
 		}
 
-		if err := l.checkNotEdited(ctx, view); err != nil {
-			return false, err
-		}
-
-		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
+		if isOpen, err := l.continueInKept(ctx, &files[own], view); isOpen || err != nil {
 			return isOpen, err
 		}
 	}
@@ -109,23 +105,24 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 	return l.openNextKept(ctx, view)
 }
 
-// checkNotEdited returns a gap if the file at the path begins with all that was read. Reading both files would repeat that.
-func (l *RotatedLog) checkNotEdited(ctx context.Context, view *logView) error {
-	if view.live == nil || !l.at.Sum.HasText() {
-		return nil
+// checkNotEdited returns a gap if the file at the path begins with the records that were read from a kept one.
+func (l *RotatedLog) checkNotEdited(ctx context.Context, kept *os.File, view *logView) error {
+	read, err := l.source.sumText(ctx, kept, l.at.Offset)
+	if err != nil || !read.HasRecord {
+		return err
 	}
 
-	f, err := view.live.open()
+	live, err := view.live.open()
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer live.Close()
 
-	if text, err := l.source.sumText(ctx, f, l.at.Sum.End); err != nil || text.Sum != l.at.Sum {
+	if text, err := l.source.sumText(ctx, live, l.at.Offset); err != nil || text.Sum != read.Sum {
 		return err
 	}
 
-	return l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by a file that begins with the records read so far, as an editor does", l.path)), view)
+	return l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by a file that begins with the records read so far, as after an edit", l.path)), view)
 }
 
 // hasMissed reports whether the position's file, in a state, has more than was read.
@@ -133,7 +130,7 @@ func (l *RotatedLog) hasMissed(state fileState) bool {
 	return l.hasInode(state.inode) && state.modified > l.at.Log.Modified
 }
 
-func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, error) {
+func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile, view *logView) (bool, error) {
 	// A file that has grown after its end isn't a rotated one, whatever its name.
 	if hasGrown := l.at.Offset > 0 && l.at.AtEnd && l.hasMissed(own.fileState); !hasGrown {
 		if isOurs, err := l.mayRead(ctx, own); !isOurs {
@@ -157,6 +154,10 @@ func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, e
 		err = nil
 	} else if isOwn && l.at.Sum.HasText() {
 		isOwn, err = l.source.hasText(ctx, f, l.at.trace())
+	}
+
+	if isOwn && err == nil && view.live != nil {
+		err = l.checkNotEdited(ctx, f, view)
 	}
 
 	if !isOwn || err != nil {
