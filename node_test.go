@@ -178,7 +178,7 @@ func TestMistakesInRoutesAreRefused(t *testing.T) {
 		`handler: [count]`:                         "must name one handler",
 		`handler: {count: {from: -1}}`:             "handler.count: from is -1",
 		`handler: {count: {form: 1}}`:              "handler.count.form: unknown key",
-		`output: {null: {}, middlewares: [count]}`: `"count" is a handler, not a middleware`,
+		`output: {null: {}, middlewares: [count]}`: `"count" is a handler, not a step`,
 	} {
 		_, err := node.Apply(t.Context(), "r: {input: {words: {list: [a]}}, "+route+"}")
 		expectError(t, err, "route r", want)
