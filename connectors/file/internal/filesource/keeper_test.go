@@ -10,6 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/mqbridge/mqb/checkpoint"
+	"github.com/mqbridge/mqb/internal/resume"
+
 	"github.com/mqbridge/mqb/connectors"
 )
 
@@ -157,24 +160,53 @@ func TestKeptLogsMakeRoomForOtherWork(t *testing.T) {
 
 // An operator fixes the bad record that a route has stopped at, in the middle of a batch. The editor replaces the file.
 func TestAnEditOfAnUnfinishedFileIsAGapAndRepeatsNothing(t *testing.T) {
-	for replacement, wantLines := range map[string]int{"first line\nfixed line\n": 1, "other line\n": 3} {
-		n := keptLogs(t, 1)
-		path, p := filepath.Join(n.dir, "pod0x.log"), n.shuffled()[0]
-		must(t, os.WriteFile(path, []byte("first line\nbad line\n"), 0o644))
-		must(t, n.open(p))
+	const original = "first line\nsecond line\nthe last line of the file\n"
+	for name, test := range map[string]struct {
+		read        int
+		replacement string
+		isEdit      bool
+	}{
+		"an edit":                  {1, strings.Replace(original, "second", "fixed", 1), true},
+		"an edit of the first":     {0, strings.Replace(original, "first", "the fixed", 1), true},
+		"another file":             {1, "other line\n", false},
+		"another before the first": {0, "other line\n", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := keptLogs(t, 1)
+			path, p := filepath.Join(n.dir, "pod0x.log"), n.shuffled()[0]
+			must(t, os.WriteFile(path, []byte(original), 0o644))
+			must(t, n.open(p))
 
-		batch, err := p.reader.Read(t.Context())
-		must(t, err)
-		p.pending, p.end = []string{"first line"}, batch.PositionAfter(0)
-		n.commit(p)
-		batch.Release()
-		n.killAll()
+			batch, err := p.reader.Read(t.Context())
+			if must(t, err); test.read > 0 {
+				p.pending, p.end = make([]string, test.read), batch.PositionAfter(test.read-1)
+				n.commit(p)
+			}
 
-		n.awaitTick()
-		must(t, os.WriteFile(path+".new", []byte(replacement), 0o644))
-		must(t, os.Rename(path+".new", path))
-		if n.settle(); n.committed != wantLines || (p.err != nil) != (wantLines == 1) {
-			t.Errorf("after %q, %d lines have arrived, want %d; gap: %v", replacement, n.committed, wantLines, p.err)
-		}
+			batch.Release()
+			n.killAll()
+			n.awaitTick()
+			must(t, os.WriteFile(path+".new", []byte(test.replacement), 0o644))
+			must(t, os.Rename(path+".new", path))
+			if n.settle(); (p.err != nil) != test.isEdit {
+				t.Fatalf("%d lines have arrived, with the gap %v", n.committed, p.err)
+			}
+
+			want := 4        // of both files
+			if test.isEdit { // as the gap advises
+				p.record.RouteUID = n.dir
+				ctx := resume.WithRecords(t.Context(), map[string]checkpoint.Record{p.ID: p.record})
+				position, err := n.source.Seek(ctx, p.Partition, fmt.Sprint(test.read))
+				must(t, err)
+
+				p.record, want = checkpoint.Record{Position: position}, 3
+				n.isRewound = true
+				n.settle()
+			}
+
+			if n.committed != want {
+				t.Errorf("%d lines have arrived, want %d; gap: %v", n.committed, want, p.err)
+			}
+		})
 	}
 }

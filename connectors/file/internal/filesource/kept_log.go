@@ -1,9 +1,11 @@
 package filesource
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -93,7 +95,11 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 			return false, l.unreadGap()
 		}
 
-		if isOpen, err := l.continueInKept(ctx, &files[own], view); isOpen || err != nil {
+		if l.isEdited(ctx, &files[own]) {
+			return false, l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by an edited copy before it was read to its end", l.path)), view)
+		}
+
+		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
 			return isOpen, err
 		}
 	}
@@ -105,24 +111,33 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 	return l.openNextKept(ctx, view)
 }
 
-// checkNotEdited returns a gap if the file at the path begins with the records that were read from a kept one.
-func (l *RotatedLog) checkNotEdited(ctx context.Context, kept *os.File, view *logView) error {
-	read, err := l.source.sumText(ctx, kept, l.at.Offset)
-	if err != nil || !read.HasRecord {
-		return err
-	}
-
-	live, err := view.live.open()
-	if err != nil {
-		return err
-	}
+// isEdited reports whether the file at the path begins with the records that were read from a kept one. If there are
+// none, it must end like the kept one. Reading both files would then repeat records.
+func (l *RotatedLog) isEdited(ctx context.Context, own *seenFile) bool {
+	kept, _ := own.open()
+	live, err := disk.OpenRegular(l.source.Spec.Access, l.path)
+	defer kept.Close()
 	defer live.Close()
-
-	if text, err := l.source.sumText(ctx, live, l.at.Offset); err != nil || text.Sum != read.Sum {
-		return err
+	if kept == nil || err != nil || !l.hasInode(own.inode) {
+		return false
 	}
 
-	return l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by a file that begins with the records read so far, as after an edit", l.path)), view)
+	read, keptErr := l.source.sumText(ctx, kept, l.at.Offset)
+	found, liveErr := l.source.sumText(ctx, live, l.at.Offset)
+	if !read.HasRecord {
+		size := min(own.size/2, records.HeadBytes)
+		return size > 0 && bytes.Equal(readTail(kept, size), readTail(live, size))
+	}
+
+	return keptErr == nil && liveErr == nil && found.Sum == read.Sum
+}
+
+func readTail(f *os.File, size int64) (tail []byte) {
+	if info, err := f.Stat(); err == nil {
+		tail, _ = io.ReadAll(io.NewSectionReader(f, max(info.Size()-size, 0), size))
+	}
+
+	return tail
 }
 
 // hasMissed reports whether the position's file, in a state, has more than was read.
@@ -130,7 +145,7 @@ func (l *RotatedLog) hasMissed(state fileState) bool {
 	return l.hasInode(state.inode) && state.modified > l.at.Log.Modified
 }
 
-func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile, view *logView) (bool, error) {
+func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, error) {
 	// A file that has grown after its end isn't a rotated one, whatever its name.
 	if hasGrown := l.at.Offset > 0 && l.at.AtEnd && l.hasMissed(own.fileState); !hasGrown {
 		if isOurs, err := l.mayRead(ctx, own); !isOurs {
@@ -154,10 +169,6 @@ func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile, view *lo
 		err = nil
 	} else if isOwn && l.at.Sum.HasText() {
 		isOwn, err = l.source.hasText(ctx, f, l.at.trace())
-	}
-
-	if isOwn && err == nil && view.live != nil {
-		err = l.checkNotEdited(ctx, f, view)
 	}
 
 	if !isOwn || err != nil {

@@ -31,8 +31,9 @@ type simulatedNode struct {
 	partitions map[string]*simulatedPartition // also retired ones
 	wasListed  bool
 	mayFreeze  bool
-	freezes    int // in the current step
-	committed  int // lines
+	isRewound  bool // an operator has set a position
+	freezes    int  // in the current step
+	committed  int  // lines
 }
 
 // maxFreezes lets each step end. A partition starts over after a rotation, and each freeze may bring another.
@@ -290,7 +291,7 @@ func (n *simulatedNode) open(p *simulatedPartition) error {
 	n.writers.noteClaim(p)
 	n.freeze()
 	p.reader, err = n.source.Open(n.Context(), connectors.Claim{
-		RouteUID: n.dir, Partition: p.Partition, Record: p.record, Late: p.isLate, Budget: message.NewBudget(64 << 20),
+		RouteUID: n.dir, Partition: p.Partition, Record: p.record, Late: p.isLate, Rewound: n.isRewound, Budget: message.NewBudget(64 << 20),
 		Log: slog.New(warningHandler{n, p}),
 		RecordOf: func(_ context.Context, id string) (record checkpoint.Record, _ error) {
 			if other := n.partitions[id]; other != nil {

@@ -135,9 +135,9 @@ func (s *Source) seekInLog(ctx context.Context, p connectors.Partition, stored c
 		return none, err
 	}
 
-	// Only a run may read the files that the node keeps open.
-	kept, _ := (&RotatedLog{source: s, claim: connectors.Claim{RouteUID: stored.RouteUID}, path: path, at: at}).keptFiles()
-	if slices.ContainsFunc(kept, func(f seenFile) bool { return f.isDeleted && f.isUnread() }) {
+	// Only a run may read the files that the node keeps open. It doesn't if they were edited.
+	log := &RotatedLog{source: s, claim: connectors.Claim{RouteUID: stored.RouteUID}, path: path, at: at}
+	if kept, _ := log.keptFiles(); slices.ContainsFunc(kept, func(f seenFile) bool { return f.isDeleted && f.isUnread() && !log.isEdited(ctx, &f) }) {
 		return none, unsettledError(path, "a deleted file of that name has unread records")
 	}
 
