@@ -4,7 +4,7 @@
 //
 // It is part of the engine. To run routes in a program, use the package mqb. Package actors runs the partitions, and
 // cluster/plan decides which node gets which. cluster/host assembles a node, cluster/catalog changes its routes, and
-// cluster/api serves its HTTP API.
+// cluster/api serves its HTTP API. internal/flow/outage decides what runs do while a node can't prove its lease.
 //
 // A node watches the coordinator's keys that it needs, and decides from its copy of them. Each write of the scheduler
 // compares the leader's key, so the coordinator refuses the writes of a former leader.
@@ -40,11 +40,6 @@
 //
 // A route that a node can't decode doesn't stop it. The node reports the route and runs the others, which also
 // helps nodes of different versions.
-//
-// # Outages
-//
-// A node that can't prove its lease asks the nodes that it last saw. Fenced runs and listeners continue only if each of
-// them answers that it lacks the coordinator too. Package internal/flow/outage has the rules.
 //
 // # Schedules
 //
