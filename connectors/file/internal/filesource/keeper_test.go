@@ -11,9 +11,8 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/checkpoint"
-	"github.com/mqbridge/mqb/internal/resume"
-
 	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/internal/resume"
 )
 
 // limitOpenFiles changes the limit of the process, so its test must not run in parallel.

@@ -95,11 +95,7 @@ func (l *RotatedLog) openKept(ctx context.Context, view *logView, hasName bool) 
 			return false, l.unreadGap()
 		}
 
-		if l.isEdited(ctx, &files[own]) {
-			return false, l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by an edited copy before it was read to its end", l.path)), view)
-		}
-
-		if isOpen, err := l.continueInKept(ctx, &files[own]); isOpen || err != nil {
+		if isOpen, err := l.continueInKept(ctx, &files[own], view); isOpen || err != nil {
 			return isOpen, err
 		}
 	}
@@ -118,7 +114,7 @@ func (l *RotatedLog) isEdited(ctx context.Context, own *seenFile) bool {
 	live, err := disk.OpenRegular(l.source.Spec.Access, l.path)
 	defer kept.Close()
 	defer live.Close()
-	if kept == nil || err != nil || !l.hasInode(own.inode) {
+	if kept == nil || err != nil || !own.isDeleted || !l.hasInode(own.inode) {
 		return false
 	}
 
@@ -145,7 +141,7 @@ func (l *RotatedLog) hasMissed(state fileState) bool {
 	return l.hasInode(state.inode) && state.modified > l.at.Log.Modified
 }
 
-func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, error) {
+func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile, view *logView) (bool, error) {
 	// A file that has grown after its end isn't a rotated one, whatever its name.
 	if hasGrown := l.at.Offset > 0 && l.at.AtEnd && l.hasMissed(own.fileState); !hasGrown {
 		if isOurs, err := l.mayRead(ctx, own); !isOurs {
@@ -169,6 +165,10 @@ func (l *RotatedLog) continueInKept(ctx context.Context, own *seenFile) (bool, e
 		err = nil
 	} else if isOwn && l.at.Sum.HasText() {
 		isOwn, err = l.source.hasText(ctx, f, l.at.trace())
+	}
+
+	if isOwn && err == nil && l.isEdited(ctx, own) {
+		err = l.adviseOnChange(disk.GapError(fmt.Errorf("%s was replaced by an edited copy before it was read to its end", l.path)), view)
 	}
 
 	if !isOwn || err != nil {
