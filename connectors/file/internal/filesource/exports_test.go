@@ -23,7 +23,7 @@ func TestExportHistories(t *testing.T) {
 		count = 150
 	}
 
-	seeds := []int{701100985, 672578151, 672579183, 672580051, 672581077, 695140767, 229068226} // rare races
+	seeds := []int{701100985, 672578151, 672579183, 672580051, 672581077, 695140767, 229068226, 1846} // rare races
 	for i := range count {
 		seeds = append(seeds, first+i)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -122,18 +121,10 @@ func (l *RotatedLog) isEdited(ctx context.Context, own *seenFile) bool {
 	found, liveErr := l.source.sumText(ctx, live, l.at.Offset)
 	if !read.HasRecord {
 		size := min(own.size/2, records.HeadBytes)
-		return size > 0 && bytes.Equal(readTail(kept, size), readTail(live, size))
+		return size > 0 && bytes.Equal(readAt(kept, sizeOf(kept)-size, size), readAt(live, sizeOf(live)-size, size))
 	}
 
 	return keptErr == nil && liveErr == nil && found.Sum == read.Sum
-}
-
-func readTail(f *os.File, size int64) (tail []byte) {
-	if info, err := f.Stat(); err == nil {
-		tail, _ = io.ReadAll(io.NewSectionReader(f, max(info.Size()-size, 0), size))
-	}
-
-	return tail
 }
 
 // hasMissed reports whether the position's file, in a state, has more than was read.

@@ -263,7 +263,7 @@ func (l *RotatedLog) judgeByLog(ctx context.Context, f *os.File, file *logFile, 
 			// A log that is renamed gets a new file each time. A file that is younger than that was never the log.
 			isYounger := isAtPath && since > 0 && at.Log.Renames && file.name.isPlain && birthTime(f) > birthTime(live)
 			return verdict{isOthers: !isYounger}, nil
-		case isAtPath:
+		case isAtPath && sizeOf(live) >= at.Offset: // a shorter one was emptied, and only begins as before
 			return s.judgeBesideLog(ctx, f, file, live, at)
 		}
 	}

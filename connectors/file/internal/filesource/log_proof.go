@@ -150,21 +150,26 @@ func (s *Source) beginsWith(ctx context.Context, all, part *os.File) (bool, erro
 
 // sharesEnds is a quick test before beginsWith. It compares the first 4 KiB of part, and the last ones unless it is compressed.
 func (s *Source) sharesEnds(all, part *os.File) bool {
-	hasAt := func(offset int64, want []byte) bool {
-		got := make([]byte, len(want))
-		n, _ := all.ReadAt(got, offset)
-		return bytes.Equal(got[:n], want)
+	hasAt := func(offset int64, want []byte) bool { return bytes.Equal(readAt(all, offset, int64(len(want))), want) }
+	tail := max(sizeOf(part)-records.HeadBytes, 0)
+
+	return hasAt(0, s.readHead(part)) && (compress.OfPath(part.Name()) != compress.None || hasAt(tail, readAt(part, tail, records.HeadBytes)))
+}
+
+// readAt returns as many of the bytes as can be read.
+func readAt(f *os.File, offset, size int64) []byte {
+	found := make([]byte, size)
+	n, _ := f.ReadAt(found, offset)
+	return found[:n]
+}
+
+// sizeOf returns 0 if the size is unknown.
+func sizeOf(f *os.File) int64 {
+	if info, err := f.Stat(); err == nil {
+		return info.Size()
 	}
 
-	info, err := part.Stat()
-	if err != nil || !hasAt(0, s.readHead(part)) {
-		return false
-	}
-
-	tail := make([]byte, min(info.Size(), records.HeadBytes))
-	offset := info.Size() - int64(len(tail))
-	n, _ := part.ReadAt(tail, offset)
-	return compress.OfPath(part.Name()) != compress.None || hasAt(offset, tail[:n])
+	return 0
 }
 
 const (

@@ -151,6 +151,27 @@ func TestACopyThatEndsBeforeThePositionIsFinished(t *testing.T) {
 	}
 }
 
+// The emptied log has its inode and its first 4 KiB, as after each copytruncate of a file with a wide header.
+func TestTheCopyOfALogThatBeginsAlikeIsReadOnce(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "*.csv")
+	f.mayRepeat = true
+	f.add("stock.csv", snapshot(20, 99))
+	f.expect(map[string]int64{"stock.csv": 20})
+
+	f.add("stock-1.csv", snapshot(25, 99))
+	f.empty("stock.csv")
+	f.add("stock.csv", snapshot(10, 99))
+	f.list()
+	log, rotated := f.partitions["stock.csv"], f.partitions["stock-1.csv"]
+	log.sleepsAt = ""
+	for _, p := range []*simulatedPartition{log, log, rotated, rotated} {
+		f.step(p, p == rotated, false) // the log begins the copy, and doesn't commit yet
+	}
+
+	f.expect(map[string]int64{"stock.csv": 35})
+}
+
 func TestAReplacedFileGetsAWarningOrAGap(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
