@@ -117,3 +117,56 @@ func BaseType(column *message.Column) string {
 	name, _ := splitType(inner)
 	return name
 }
+
+const maxDecimalDigits = 76
+
+// TypeOf returns the closest type that holds the values of a column exactly.
+//
+// An array is JSON in a String, because an Array can't be NULL and has a fixed number of dimensions.
+// A time without a zone is stored as that time in UTC, which has no missing hours.
+func TypeOf(column *message.Column) string {
+	switch column.Type {
+	case message.TypeBool:
+		return "Bool"
+	case message.TypeInt:
+		return integerType(column)
+	case message.TypeDecimal:
+		scale := max(column.Scale, 0)
+		if digits := max(column.Size-column.Scale, 0) + scale; column.Size > 0 && digits <= maxDecimalDigits {
+			return fmt.Sprintf("Decimal(%d, %d)", digits, scale)
+		}
+	case message.TypeFloat:
+		if column.Size == 32 {
+			return "Float32"
+		}
+
+		return "Float64"
+	case message.TypeDate:
+		return "Date32"
+	case message.TypeTimestamp, message.TypeInstant:
+		return fmt.Sprintf("DateTime64(%d, 'UTC')", column.Scale)
+	case message.TypeUUID:
+		return "UUID"
+	case message.TypeEnum: // not an Enum, since the source may get more labels
+		return "LowCardinality(String)"
+	}
+
+	return "String"
+}
+
+func integerType(column *message.Column) string {
+	if column.Size == 0 {
+		return "String"
+	}
+
+	bits := 8
+	for bits < column.Size {
+		bits *= 2
+	}
+
+	if column.Unsigned {
+		return fmt.Sprint("UInt", bits)
+	}
+
+	return fmt.Sprint("Int", bits)
+}

@@ -103,7 +103,7 @@ func (s *session) alterStatement(placement db.Placement, change db.Alteration, p
 	if present != nil {
 		typ = present.Type
 	} else if at := from.Find(change.Name); at >= 0 {
-		typ = typeOf(&from.Columns[at].Column)
+		typ = clickhouse.TypeOf(&from.Columns[at].Column)
 	}
 
 	return prefix + " MODIFY COLUMN " + clickhouse.QuoteName(change.Name) + " " + nullableType(typ), nil
@@ -176,5 +176,5 @@ func (s *session) replaceColumn(ctx context.Context, placement db.Placement, cha
 
 // losesZeros reports whether the server's own conversion would make "1.5" of 1.50.
 func losesZeros(placement db.Placement, change db.Alteration, old clickhouse.Column) bool {
-	return change.Kind == db.ChangeType && describeColumn(old).Type == message.TypeDecimal && typeOf(&placement.From.Columns[change.Column].Column) == "String"
+	return change.Kind == db.ChangeType && describeColumn(old).Type == message.TypeDecimal && clickhouse.TypeOf(&placement.From.Columns[change.Column].Column) == "String"
 }

@@ -1,7 +1,6 @@
 package clickhousetarget
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/mqbridge/mqb/internal/db"
@@ -9,66 +8,13 @@ import (
 	"github.com/mqbridge/mqb/message"
 )
 
-const maxDecimalDigits = 76
-
-// typeOf returns the closest type that holds the values of a column exactly.
-//
-// An array is JSON in a String, because an Array can't be NULL and has a fixed number of dimensions.
-// A time without a zone is stored as that time in UTC, which has no missing hours.
-func typeOf(column *message.Column) string {
-	switch column.Type {
-	case message.TypeBool:
-		return "Bool"
-	case message.TypeInt:
-		return integerType(column)
-	case message.TypeDecimal:
-		scale := max(column.Scale, 0)
-		if digits := max(column.Size-column.Scale, 0) + scale; column.Size > 0 && digits <= maxDecimalDigits {
-			return fmt.Sprintf("Decimal(%d, %d)", digits, scale)
-		}
-	case message.TypeFloat:
-		if column.Size == 32 {
-			return "Float32"
-		}
-
-		return "Float64"
-	case message.TypeDate:
-		return "Date32"
-	case message.TypeTimestamp, message.TypeInstant:
-		return fmt.Sprintf("DateTime64(%d, 'UTC')", column.Scale)
-	case message.TypeUUID:
-		return "UUID"
-	case message.TypeEnum: // not an Enum, since the source may get more labels
-		return "LowCardinality(String)"
-	}
-
-	return "String"
-}
-
-func integerType(column *message.Column) string {
-	if column.Size == 0 {
-		return "String"
-	}
-
-	bits := 8
-	for bits < column.Size {
-		bits *= 2
-	}
-
-	if column.Unsigned {
-		return fmt.Sprint("UInt", bits)
-	}
-
-	return fmt.Sprint("Int", bits)
-}
-
 // contentComments mark the Strings whose content is not the text that the source spells. Without them,
 // nobody could compare the two sides.
 var contentComments = map[message.Type]string{message.TypeBytes: "bytes", message.TypeBits: "bits"}
 
 // newColumn returns the column to create for one of the source.
 func newColumn(from *message.Column, isNullable bool) clickhouse.Column {
-	column := clickhouse.Column{Name: from.Name, Type: typeOf(from), Comment: contentComments[from.Type]}
+	column := clickhouse.Column{Name: from.Name, Type: clickhouse.TypeOf(from), Comment: contentComments[from.Type]}
 	if isNullable {
 		column.Type = nullableType(column.Type)
 	}
