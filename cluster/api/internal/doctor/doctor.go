@@ -1,7 +1,7 @@
 // Package doctor has the checks of mqbctl doctor. Each says what is wrong with a node, the coordinator, a store or a
 // route, and what to do. The package also measures the vitals of a node, for which the doctor of another node asks.
 //
-// A new check needs a name, a place in checkOrder, and a call from runChecks.
+// A new check needs a name, a place in checkOrder, and a call below runChecks.
 package doctor
 
 import (
