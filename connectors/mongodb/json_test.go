@@ -16,7 +16,8 @@ func toBSON(text string) (bson.Raw, error) {
 	return doc, err
 }
 
-// The driver's own conversion is the reference, except for numbers that it would round.
+// The driver's own conversion is the reference, except for numbers that it would round. TestNumbersKeepEveryDigit,
+// TestDocumentsThatMongoDBCannotStoreAreRefused and TestWhatTheComparisonWithTheDriverLeavesOut pin the texts that are not compared.
 func FuzzJSONBecomesTheBSONOfTheDriver(f *testing.F) {
 	for _, text := range []string{
 		`{}`, ` { "a" : [ ] , "b" : { } } `, `{"a":1,"b":-2147483649,"c":1.5,"d":1e3,"e":true,"f":false,"g":null}`,
@@ -56,6 +57,31 @@ func FuzzJSONBecomesTheBSONOfTheDriver(f *testing.F) {
 			t.Errorf("%s becomes\n%v, then\n%v (%v)", text, got, again, err)
 		}
 	})
+}
+
+// Each document is stored, and read again as JSON.
+func TestWhatTheComparisonWithTheDriverLeavesOut(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`{"$oid":"65a1b2c3d4e5f60718293a4b"}`:       `{"$oid":"65a1b2c3d4e5f60718293a4b"}`,
+		`{"a":{"b":1,"$numberLong":"5"}}`:           `{"a":{"b":1,"$numberLong":"5"}}`,
+		`{"a":{ "$numberLong":"5"}}`:                `{"a":5}`,
+		`{"a":{"\u0024numberLong":"5"}}`:            `{"a":{"$numberLong":"5"}}`,
+		`{"a":{"$numberInt":"5"}}`:                  `{"a":5}`,
+		`{"a":{"$unknown":123456789012345678901}}`:  `{"a":{"$unknown":1.2345678901234568e+20}}`,
+		`{"a":"\ud800"}`:                            "{\"a\":\"\ufffd\"}",
+		`{"a":-0.0}`:                                `{"a":-0.0}`,
+		`{"a":1e-400}`:                              `{"a":0.0}`,
+		`{"a":0.12345678901234567891}`:              `{"a":0.12345678901234568}`,
+		`{"a":12345678901234567890123456789012345}`: `{"a":1.234567890123457e+34}`,
+	} {
+		doc, err := toBSON(text)
+		if err != nil {
+			t.Errorf("%s: %v", text, err)
+		} else if got := appendJSON(nil, bson.RawValue{Type: bson.TypeEmbeddedDocument, Value: doc}); string(got) != want {
+			t.Errorf("%s became %s, want %s", text, got, want)
+		}
+	}
 }
 
 func TestNumbersKeepEveryDigit(t *testing.T) {

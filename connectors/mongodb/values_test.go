@@ -44,6 +44,9 @@ var columnExamples = []columnExample{
 	{column: decimalColumn, raw: `"1.5000000000000000000000000000000000000000"`, want: `{"$numberDecimal":"1.500000000000000000000000000000000"}`},
 	{column: decimalColumn, raw: `"0.6666666666666666666666666666666666666666"`, want: "on_inexact", rounded: `{"$numberDecimal":"0.6666666666666666666666666666666667"}`},
 	{column: decimalColumn, raw: `1e-99999999`, want: "value_types"},
+	{column: decimalColumn, raw: `-0.00`, want: `{"$numberDecimal":"-0.00"}`},
+	{column: decimalColumn, raw: `0e-7000`, want: `{"$numberDecimal":"0"}`},
+	{column: decimalColumn, raw: `1e-7000`, want: "value_types"},
 	{column: bytesColumn, raw: `"3q2+7w=="`, want: `{"$binary":{"base64":"3q2+7w==","subType":"00"}}`},
 	{column: message.Column{Type: message.TypeUUID}, raw: `"00010203-0405-0607-0809-0a0b0c0d0e0f"`, want: `{"$binary":{"base64":"AAECAwQFBgcICQoLDA0ODw==","subType":"04"}}`},
 	{column: instantColumn, raw: `"1970-01-01 01:00:00.25+01"`, want: `{"$date":{"$numberLong":"250"}}`},
@@ -81,6 +84,7 @@ func TestColumnsGetTheirBSONType(t *testing.T) {
 }
 
 // FuzzColumnsBecomeValidBSON also checks that a decimal keeps its value.
+// TestColumnsGetTheirBSONType pins the refusals and the zeros, which it excuses.
 func FuzzColumnsBecomeValidBSON(f *testing.F) {
 	for i, e := range columnExamples {
 		f.Add(e.raw, uint8(i))
