@@ -342,3 +342,21 @@ func TestATableAlteredWhileTheRouteRuns(t *testing.T) {
 
 	wantChanges(t, reader, `insert public t [2] {"id":2,"b":2}`, `update public t [1] {"id":1,"b":3,"c":"x"}`, `update public t [3] [2] {"id":3,"c":"x"}`)
 }
+
+// No message announces a new key or a new name.
+//
+//tier:soak
+func TestChangesHaveTheKeyAndTheNameThatTheirTableHad(t *testing.T) {
+	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, a int); INSERT INTO t VALUES (1, 1)")
+	reader := mustOpen(t, db.newSource(t, ""), message.Position{})
+
+	for _, step := range []struct{ migration, table, want string }{
+		{"ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (a)", "t", `update public t [1] {"id":2,"a":1}`},
+		{"ALTER TABLE t DROP CONSTRAINT t_pkey, REPLICA IDENTITY FULL", "t", `update public t {"id":3,"a":1}`},
+		{"ALTER TABLE t RENAME TO u", "u", `update public u {"id":4,"a":1}`},
+	} {
+		db.exec(t, step.migration)
+		db.exec(t, "UPDATE "+step.table+" SET id = id + 1")
+		wantChanges(t, reader, step.want)
+	}
+}

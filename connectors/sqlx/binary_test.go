@@ -25,7 +25,8 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
-// The server must read the same value from a codec's input as text. Other text is sent to the server.
+// The server must read the same value from a codec's input as text. Other text is sent to the server,
+// as TestUnusualSpellingsAreLeftToTheServer and TestRowsOfBothFormsKeepTheirOrder pin.
 func TestBinaryFormIsWhatTheServerReadsInTheText(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))

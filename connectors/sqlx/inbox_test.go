@@ -134,6 +134,7 @@ func TestConsumersOfTheSameMessagesWriteEachOnce(t *testing.T) {
 			t.Parallel()
 			const messages = 400
 			// All claim first: a claim waits only a second for a SQLite file, and only a route retries it.
+			// TestFrozenOwnerInSQLiteDoublesNothing pins such a claim.
 			var consumers []*run
 			for p := range 3 {
 				consumers = append(consumers, startClaim(t, sqlx.Config{URL: db.url, Table: "t", Columns: "auto"}, connectors.Claim{Epoch: 1, Key: fmt.Sprint(recordKey, p), Inbox: "uid/out"}))

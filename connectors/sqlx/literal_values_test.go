@@ -18,6 +18,7 @@ import (
 )
 
 // hostile are pieces of text that end a literal if a character is escaped wrongly.
+// TestMySQLStoresATextWithNUL and TestBadRowsOfMySQLAndSQLiteSayWhy pin NUL.
 var hostile = []string{`'`, `"`, "`", `\`, `\'`, `''`, `\\`, `--`, `#`, `/*`, `*/`, `;`, `$1`, `?`, `${payload:a}`, "\n", "\r", "\t", "\x1a", "%", "_", "ä", "𝄞", "\u00a5", " ", "x", ")", ","}
 
 // A payload must never become SQL.

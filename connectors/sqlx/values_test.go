@@ -185,6 +185,7 @@ func TestSQLiteStoresEachDoubleWithAllItsBits(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	numbers := []float64{math.MaxFloat64, math.SmallestNonzeroFloat64}
 	for len(numbers) < 20_000 {
+		// TestValuesArriveInSQLiteExactlyOrAreRefused pins NaN and infinity.
 		if number := math.Float64frombits(random.Uint64()); !math.IsNaN(number) && !math.IsInf(number, 0) {
 			numbers = append(numbers, number, random.Float64())
 		}

@@ -203,7 +203,7 @@ func TestVersionHoldsBetweenPartitions(t *testing.T) {
 }
 
 // commitDespiteDeadlocks tries again like a route. It must refuse no record. Only MySQL, which notices a deadlock at once,
-// may have one.
+// may have one. TestADeadlockEndsTheLoad pins that its error is retryable.
 func commitDespiteDeadlocks(t *testing.T, output *run, batch *message.Batch) {
 	for {
 		err := output.commit(t.Context(), batch)

@@ -23,6 +23,27 @@ func TestAUUIDWithMoreHyphensIsLeftToTheServer(t *testing.T) {
 	}
 }
 
+func TestUnusualSpellingsAreLeftToTheServer(t *testing.T) {
+	t.Parallel()
+	for codec, texts := range map[pgbinary.Codec][]string{
+		pgbinary.Int2:        {"", "32768", "1.5", "1e3", "1 ", "0x1", "1_0"},
+		pgbinary.Int8:        {"9223372036854775808"},
+		pgbinary.Float4:      {"1e39", "NaN", "Infinity", "0x10"},
+		pgbinary.Float8:      {"1e309", "1e-400", "1 "},
+		pgbinary.Bool:        {"t", "TRUE", "yes", "1"},
+		pgbinary.Date:        {"2000-1-1", "20000101", "2000-02-30", "0000-01-01", "epoch"},
+		pgbinary.Timestamp:   {"2000-01-01T24:00:00", "2000-01-01T00:00:60", "2000-01-01T00:00:00.1234567"},
+		pgbinary.Timestamptz: {"2000-01-01T00:00:00", "2000-01-01T00:00:00 UTC", "2020-01-01", "now", "infinity"},
+		pgbinary.UUID:        {"a0eebc999c0b4ef8bb6d6bb9bd380a11", "{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}"},
+	} {
+		for _, text := range texts {
+			if out, ok := codec.Append(nil, []byte(text)); ok {
+				t.Errorf("%q became %x", text, out)
+			}
+		}
+	}
+}
+
 // Rows that only the server can parse keep their place among the others.
 func TestRowsOfBothFormsKeepTheirOrder(t *testing.T) {
 	t.Parallel()

@@ -195,6 +195,8 @@ func FuzzEncode(f *testing.F) {
 			var text map[string]any
 			_ = json.Unmarshal(payload, &text)
 			a, b := fmt.Sprint(text["a"]), fmt.Sprint(text["b"])
+
+			// TestNULAndInvalidTextAreRefusedByRow pins these two refusals.
 			if utf8.Valid(payload) && !strings.Contains(a+b, "\x00") {
 				t.Fatalf("refused: %v", err)
 			}
