@@ -20,7 +20,7 @@ var clickHouseSystem = &system{
 	cursorInput: "clickhouse", connect: connectOnce(connectClickHouse),
 }
 
-// A key is the cursor here, so it has integers, text or times.
+// A key is the cursor here, so it has integers, text or times. TestACursorOfAnotherTypeIsRefused pins the others.
 var clickHouseTypes = []*columnType{
 	newType("Bool", "true", "false").bare(),
 	integerType("Int8", 8, true).bare(),

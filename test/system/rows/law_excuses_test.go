@@ -23,6 +23,8 @@ type excusedRoute struct {
 	// steps are JSON. Those after a bar come after a topic, whose messages have their operation in the metadata.
 	steps, changes string
 	logsOldRows    bool
+	// selects means filter_mode: select.
+	selects bool
 	// want has the rows at the end. said is a part of the error or of a warning, and explained one of explain's text.
 	want, said, explained string
 	stops                 bool
@@ -32,11 +34,13 @@ const (
 	firstChanges = "UPDATE @ SET qty = 2 WHERE id = 1"
 	qtyIsTwo     = `{"filter": "qty == 2"}`
 	cityOnly     = `{"transform": {"mapping": {"id": "id", "city": "address.city"}}}`
+	idAndQty     = `{"keep": ["id", "qty"]}`
 	// Only the first record of a run causes a warning if it lacks a field.
 	cityLeaves = firstChanges + "; UPDATE @ SET address = '{}' WHERE id = 2"
 
 	secondRow        = "{body=small id=2 qty=2}"
 	firstWithoutBody = secondRow + " {id=1 qty=2}"
+	bothKeys         = "{id=1 qty=1} {id=1 qty=2} {id=2 qty=2}"
 	needsWholeRows   = "the rows have no large values, or the source sends whole rows"
 	isPartial        = "the update has only a part of the row"
 )
@@ -73,6 +77,33 @@ var excusedRoutes = map[string]excusedRoute{
 		columns: "code* qty*", steps: `{"rename": {"id": "code"}} | {"keep": ["code", "qty"]}`, changes: "UPDATE @ SET id = 7, qty = 7 WHERE id = 2",
 		want: "{code=1 qty=1} {code=2 qty=2}", stops: true, said: "which is the value of both", explained: "made of the source's key",
 	},
+	"MongoDB lacks a document after a topic": {
+		to: "MongoDB", steps: qtyIsTwo + "|", changes: firstChanges, want: firstWithoutBody, said: "only that part", explained: "made of the source's key",
+	},
+	"a key column has no old value": {
+		columns: "id* qty*", steps: idAndQty, changes: firstChanges, want: bothKeys, said: "the old row stays", explained: "made of the source's key",
+	},
+	"a key column has no old value after a topic": {
+		columns: "id* qty*", steps: "|" + idAndQty, changes: firstChanges, want: bothKeys, said: "the old row stays", explained: "made of the source's key",
+	},
+
+	// The judge of archives lets rows go whose keys have moved or were deleted, and lets all others stay.
+	"a key moves in an archive": {
+		columns: "id* qty", steps: qtyIsTwo + "," + idAndQty, selects: true, changes: "UPDATE @ SET id = 7 WHERE id = 2", want: "{id=7 qty=2}",
+	},
+	"a key moves in an archive that rejects deletes": {
+		columns: "id* qty", steps: `{"filter": "meta.postgres.operation != 'delete'"},` + idAndQty, changes: "UPDATE @ SET id = 7 WHERE id = 2; DELETE FROM @",
+		want: "{id=1 qty=1} {id=7 qty=2}",
+	},
+	"a delete matches the filter of an archive": {
+		columns: "id* qty", steps: qtyIsTwo + "," + idAndQty, selects: true, changes: "DELETE FROM @", logsOldRows: true, want: "",
+	},
+	"a delete without old values reaches an archive": {
+		columns: "id* qty", steps: qtyIsTwo + "," + idAndQty, selects: true, changes: "DELETE FROM @", want: "{id=2 qty=2}",
+	},
+	"a row leaves the filter of an archive": {
+		columns: "id* qty", steps: qtyIsTwo + "," + idAndQty, selects: true, changes: "UPDATE @ SET qty = 3", want: "{id=2 qty=2}",
+	},
 
 	// The generator draws none of these. Each table ends with other rows than a fresh copy has.
 	"a row leaves a filter before a topic": {
@@ -98,6 +129,20 @@ var excusedRoutes = map[string]excusedRoute{
 	},
 	"a null comes after or": {
 		columns: "id* qty", steps: `{"filter": "id == 1 or qty > 1"}, {"keep": ["id", "qty"]}`, changes: "UPDATE @ SET qty = NULL", want: "{id=1}",
+	},
+
+	// SQL would compute a null in the first two. The third hashes the payload's JSON, which has no spaces.
+	"a null is multiplied": {
+		columns: "id* qty", steps: `{"transform": {"expression": "{id: id, qty: qty * 3}"}}`, changes: "UPDATE @ SET qty = NULL WHERE id = 2",
+		want: "{id=1 qty=3} {id=2 qty=6}", stops: true, said: "needs a number, not null",
+	},
+	"a null is made upper case": {
+		columns: "id* body", steps: `{"transform": {"expression": "{id: id, body: upper(body)}"}}`, changes: "UPDATE @ SET body = NULL",
+		want: "{body=SMALL id=2} {body=XXXXX…5598dd46 id=1}", stops: true, said: "needs a text, not null",
+	},
+	"JSON is hashed": {
+		columns: "id* city", steps: `{"hash": ["address"]}, {"transform": {"mapping": {"id": "id", "city": "address"}}}`, changes: firstChanges,
+		want: "{city=564f7…35a86710 id=1} {city=8c683…fbee5419 id=2}",
 	},
 }
 
@@ -168,6 +213,10 @@ func (e excusedRoute) prepare(t *testing.T, stores []store) *lawRoute {
 		must(t, os.WriteFile(topic, nil, 0o600))
 		r.capture["output"] = settings{"file": settings{"path": topic, "fsync": "off"}}
 		r.apply = settings{"input": settings{"file": settings{"path": topic}, "steps": json.RawMessage("[" + after + "]")}, "output": output, "exit_on_empty": true}
+	}
+
+	if e.selects {
+		r.capture["filter_mode"] = "select"
 	}
 
 	return r

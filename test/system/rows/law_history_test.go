@@ -161,6 +161,7 @@ func (h *history) commit(t *testing.T, statements []string) {
 }
 
 // updateCollection makes the collection equal to the table.
+// It never drops the collection, as TestADroppedCollectionIsAGap does.
 func (h *history) updateCollection(t *testing.T, source *mongoDatabase) {
 	parse := func(text string) (document bson.D) {
 		must(t, bson.UnmarshalExtJSON([]byte(text), false, &document))

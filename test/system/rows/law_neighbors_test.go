@@ -132,7 +132,7 @@ func (r *neighbor) expectMirror(t *testing.T, owners map[string]*neighbor) {
 	}
 }
 
-// addArchive adds a route that must keep the rows of earlier runs.
+// addArchive adds a route that must keep the rows of earlier runs. TestWhatTheJudgeOfFreshCopiesExcuses pins those that it may lose.
 func (n *neighborhood) addArchive(t *testing.T) {
 	drawn, output := n.drawTable(t, "an archive")
 	filter, selects, lost := divisions[0][n.IntN(2)], n.oneIn(2), "fate <> 'written'"

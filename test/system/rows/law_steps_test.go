@@ -131,6 +131,7 @@ func (v *view) mask() settings {
 	return settings{"mask": settings{"fields": []string{f.name}, "keep_last": 2}}
 }
 
+// hash leaves out JSON. TestWhatTheJudgeOfFreshCopiesExcuses pins that.
 func (v *view) hash() settings {
 	f := v.choose(func(f field) bool { return f.kind != kindJSON })
 	f.sql, f.kind = "encode(sha256("+f.sql+"::text::bytea), 'hex')", kindText
@@ -174,6 +175,7 @@ func (v *view) keep() settings {
 }
 
 // compute changes a field so that different values stay different, and returns the expression.
+// It gives no null to an operator or a function: TestWhatTheJudgeOfFreshCopiesExcuses pins that.
 func (v *view) compute(f *field) string {
 	switch {
 	case f.kind == kindNumber && f.isNullable:

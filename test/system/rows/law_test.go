@@ -238,7 +238,7 @@ func (to *replica) compare(t *testing.T) string {
 	return fmt.Sprintf("%s lacks %s, and has %s", to.name, want, extra)
 }
 
-// describeRow returns the same text in each system. A null counts as a missing field.
+// describeRow returns the same text in each system. A null counts as a missing field; TestWhatTheJudgeOfValuesExcuses pins it.
 func describeRow(values row) string {
 	var texts []string
 	for _, name := range slices.Sorted(maps.Keys(values)) {

@@ -36,29 +36,79 @@ func TestWhatTheRandomTablesLeaveOut(t *testing.T) {
 			"{id=1 v=\x00\xff} {id=2 v=7}", ""},
 		"a text among the first numbers": {sqliteSystem, postgresSystem, "id INT PRIMARY KEY, v INT", "(1, 7), (2, 'text')", "SELECT 1",
 			"{id=1 v=7} {id=2 v=text}", ""},
+		"changes below a cursor": {sqliteSystem, postgresSystem, "id INT PRIMARY KEY, v INT", "(2, 2), (3, 3)",
+			"INSERT INTO @ VALUES (1, 1), (4, 4); UPDATE @ SET v = 7 WHERE id = 2; DELETE FROM @ WHERE id = 3", "{id=2 v=2} {id=3 v=3} {id=4 v=4}", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			source := test.from.connect(t).source.(*sqlDatabase)
-			tb := &table{name: newTableName(), key: []*column{{name: "id"}}, batchSize: 10}
-			source.execute(t, "CREATE TABLE "+tb.name+" ("+test.columns+")", "INSERT INTO "+tb.name+" VALUES "+test.rows)
-			t.Cleanup(func() { source.drop(t, tb.name) })
-
-			routes, tr := settings{}, &trial{input: inputsOf([]*system{test.from})[0], table: tb, source: source}
-			tr.addRoute(t, routes, output{system: test.to}, tb.name+"_copy")
-			cluster, to := newLocalCluster(t, routes), tr.targets[0]
-			cluster.run(t, func() {})
-			source.execute(t, strings.ReplaceAll(test.changes, "@", tb.name))
-			failures := cluster.run(t, func() {})
-
-			stored, _ := to.database.read(t, to.table)
+			stored, letters := sendTable(t, test.from, test.to, test.columns, test.rows, test.changes)
 			got := strings.Join(slices.Sorted(slices.Values(describeEach(stored, describeRow))), " ")
-			letters, _ := os.ReadFile(to.lettersPath)
-			if got != test.want || len(failures) > 0 || (len(letters) == 0) != (test.refusal == "") || !strings.Contains(string(letters), test.refusal) {
-				t.Errorf("got %q, want %q, with the failures %v and the letters %s", got, test.want, failures, letters)
+			if got != test.want || (letters == "") != (test.refusal == "") || !strings.Contains(letters, test.refusal) {
+				t.Errorf("got %q, want %q, with the letters %s", got, test.want, letters)
 			}
 		})
 	}
+}
+
+// The judges take these values for those of the source, although they are spelled differently.
+//
+//tier:soak
+func TestWhatTheJudgeOfValuesExcuses(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		from, to           *system
+		typ, literal, want string
+	}{
+		"a negative zero in SQLite":  {postgresSystem, sqliteSystem, "float8", "'-0'", "0"},
+		"a negative zero in MongoDB": {postgresSystem, mongoSystem, "float8", "'-0'", "-0"},
+		"padding in SQLite":          {postgresSystem, sqliteSystem, "char(3)", "'a'", "a  "},
+		"padding in MongoDB":         {postgresSystem, mongoSystem, "char(3)", "'a'", "a  "},
+		"JSON in SQLite":             {postgresSystem, sqliteSystem, "json", `'{ "z" : 1.0, "a":1e2 }'`, `{ "z" : 1.0, "a":1e2 }`},
+		"JSON in MongoDB":            {postgresSystem, mongoSystem, "json", `'{ "z" : 1.0, "a":1e2 }'`, `{"z": {"$numberDouble":"1.0"},"a": {"$numberDouble":"100.0"}}`},
+		"JSON's null in MongoDB":     {postgresSystem, mongoSystem, "json", "'null'", "NULL"},
+		"SQL's NULL in MongoDB":      {postgresSystem, mongoSystem, "json", "NULL", "NULL"},
+		"bytes in an array":          {postgresSystem, sqliteSystem, "bytea[]", `'{"\\xdead"}'`, `["3q0="]`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			stored, letters := sendTable(t, test.from, test.to, "id int PRIMARY KEY, v "+test.typ, "(1, "+test.literal+")", "SELECT 1")
+			if len(stored) != 1 {
+				t.Fatalf("got %d rows, with the letters %s", len(stored), letters)
+			}
+
+			got, exists := stored[0]["v"]
+			if got.kind == kindNull {
+				got.text = "NULL"
+			}
+
+			if !exists || got.text != test.want {
+				t.Errorf("got %#q (the field exists: %t), want %#q", got.text, exists, test.want)
+			}
+		})
+	}
+}
+
+// sendTable runs a route before and after the changes. It returns the rows of the output, and the dead letters.
+func sendTable(t *testing.T, from, into *system, columns, rows, changes string) (stored []row, letters string) {
+	source := from.connect(t).source.(*sqlDatabase)
+	tb := &table{name: newTableName(), key: []*column{{name: "id"}}, batchSize: 10}
+	source.execute(t, "CREATE TABLE "+tb.name+" ("+columns+")", "INSERT INTO "+tb.name+" VALUES "+rows)
+	t.Cleanup(func() { source.drop(t, tb.name) })
+
+	routes, tr := settings{}, &trial{input: inputsOf([]*system{from})[0], table: tb, source: source}
+	tr.addRoute(t, routes, output{system: into}, tb.name+"_copy")
+	cluster, to := newLocalCluster(t, routes), tr.targets[0]
+	cluster.run(t, func() {})
+
+	source.execute(t, strings.ReplaceAll(changes, "@", tb.name))
+	if failures := cluster.run(t, func() {}); len(failures) > 0 {
+		t.Error(failures)
+	}
+
+	stored, _ = to.database.read(t, to.table)
+	text, _ := os.ReadFile(to.lettersPath)
+
+	return stored, string(text)
 }
 
 // The generator of routes puts no topic after MongoDB.

@@ -103,6 +103,7 @@ func connectMySQL(t *testing.T, server *harness.MySQLAccess, p product) *databas
 	harness.MariaDBExec(t, server.Connect(t, "mysql"), "SET GLOBAL time_zone = '+05:45'")
 	if p == mysql {
 		// Only this server logs the names of columns. Like MariaDB by default, it takes dates such as 0000-00-00.
+		// TestValuesArriveInMySQLExactlyOrAreRefused pins what its default mode does with them.
 		harness.MariaDBExec(t, server.Connect(t, "mysql"), "SET GLOBAL binlog_row_metadata = FULL, GLOBAL sql_mode = 'STRICT_TRANS_TABLES,ONLY_FULL_GROUP_BY'")
 	}
 

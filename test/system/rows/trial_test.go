@@ -87,6 +87,7 @@ func (tr *trial) addRoute(t *testing.T, routes settings, out output, name string
 }
 
 // orderByCursor divides the rows between the runs so that the cursor only grows. The server says how it sorts them.
+// TestWhatTheRandomTablesLeaveOut pins changes below the cursor.
 func (tr *trial) orderByCursor(t *testing.T) {
 	inserts := slices.Concat(tr.table.before, tr.table.between)
 	if tr.table.key[0].typ == tr.input.system.numberType {

@@ -100,7 +100,7 @@ func isIdentical(source, target value) bool {
 }
 
 // meansTheSame compares values of two systems. The target may have another type, or be text that
-// spells the value.
+// spells the value. TestWhatTheJudgeOfValuesExcuses pins the spellings that it accepts.
 func meansTheSame(source, target value) bool {
 	if source.kind == kindJSON && target.isBSON {
 		return isSameTree(source.items[0], target)
@@ -124,7 +124,7 @@ func meansTheSame(source, target value) bool {
 		}
 
 		if seconds, err := strconv.ParseInt(source.text, 10, 64); err == nil && target.kind == kindMoment {
-			// An integer in a DATETIME of SQLite is a Unix time.
+			// An integer in a DATETIME of SQLite is a Unix time. TestAValueArrivesExactlyOrIsRefused pins that for ClickHouse.
 			return normalMoment(time.Unix(seconds, 0).UTC().Format(time.DateTime)) == normalMoment(target.text)
 		}
 
