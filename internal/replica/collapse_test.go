@@ -30,7 +30,8 @@ func (m *model) find(row db.Row) int {
 	return slices.IndexFunc(m.rows, func(other [3]string) bool { return isSameRow(m.to.From.Key, rowOf(other), row) })
 }
 
-// change makes a random change that the rows allow.
+// change makes a random change that the rows allow. No key moves, since a collapser takes no moves:
+// TestPostgresChangesOfEachKindAreApplied pins those.
 func (m *model) change(random *rand.Rand) write {
 	values := [3]string{fmt.Sprint(random.IntN(6)), fmt.Sprint(random.IntN(2)), fmt.Sprint(random.IntN(2))}
 	hasKey := len(m.to.From.Key) > 0

@@ -181,7 +181,9 @@ func (p *mongoPair) drawIndexes(random *rand.Rand, collection string) {
 		index := drawOne(random, bson.M{}, bson.M{}, bson.M{"unique": true}, bson.M{"sparse": true}, bson.M{"hidden": true}, bson.M{"expireAfterSeconds": 60.0},
 			bson.M{"collation": bson.M{"locale": "fr"}}, bson.M{"partialFilterExpression": bson.M{"n": 1}})
 		index["name"], index["key"] = drawOne(random, "x", "y", "z"), drawOne(random, bson.M{"a": 1}, bson.M{"a": 1}, bson.M{"b": -1}, bson.M{"a": "text"}, bson.M{"b": "text"})
-		if index["expireAfterSeconds"] != nil { // the server can't create a text index with an expiry from its own description
+
+		// The server can't create a text index with an expiry from its own description. TestMongoFinishStopsAtATextIndexWithAnExpiry pins that.
+		if index["expireAfterSeconds"] != nil {
 			index["key"] = bson.M{"a": 1}
 		}
 

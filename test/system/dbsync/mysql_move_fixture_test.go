@@ -180,7 +180,7 @@ func (m *mysqlMove) dump(server *harness.MySQLAccess, database string) []string 
 	output := m.runDump(server, url.UserPassword("mqb", harness.MariaDBPassword),
 		"--no-data", "--routines", "--events", "--skip-comments", "--skip-lock-tables", "--ignore-table="+database+"."+db.StateTable, "--databases", database)
 
-	// A new name is quoted, and MySQL may keep the semicolon after a body.
+	// A new name is quoted, as TestOnlyTheNamesOfDatabasesAreTranslated pins, and MySQL may keep the semicolon after a body.
 	return strings.Split(strings.NewReplacer(m.toName, "db", m.fromName, "db", "`", "", `"`, "", ";", "", " ", "").Replace(output), "\n")
 }
 

@@ -120,6 +120,7 @@ func (m *fullMove) finish(dumpFlags ...string) {
 	got, want, original := m.definitions(m.admin.TargetURL), m.definitions(model), m.definitions(m.admin.SourceURL)
 
 	// The source's own text is right too. A restore moves a child's column that its parent got later.
+	// TestAColumnThatAParentGotLaterComesBeforeThoseOfTheChild pins that a move does too.
 	for i := range min(len(got), len(want), len(original)) {
 		if got[i] == original[i] {
 			want[i] = original[i]
@@ -143,6 +144,7 @@ func (m *fullMove) dump(url string, flags ...string) string {
 }
 
 // definitions ignores MAINTAIN. Whether ALL of an older source includes that right depends on the installed pg_dump.
+// TestMaintainIsComparedOnlyIfBothVersionsKnowIt pins that mqb ignores it too.
 func (m *fullMove) definitions(url string) []string {
 	text := strings.ReplaceAll(m.dump(url, "--schema-only"), ",MAINTAIN", "")
 	return strings.Split(strings.ReplaceAll(text, "SELECT,INSERT,REFERENCES,DELETE,TRIGGER,TRUNCATE,UPDATE", "ALL"), ";\n")

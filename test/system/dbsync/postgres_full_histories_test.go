@@ -89,7 +89,7 @@ type fullHistory struct {
 	random *rand.Rand
 	serial int
 	// keepsShapes leaves out the migrations for which a sync asks for help if the target's tables have their full definitions.
-	// TestPostgresUsersTablesStopOnceWithStatementsThatWork and TestAReplacedColumnThatIsInheritedIsRefusedWithAWayOut pin that.
+	// TestMigrationsThatReshapeAUsersTable and TestAReplacedColumnThatIsInheritedIsRefusedWithAWayOut pin that.
 	keepsShapes bool
 }
 

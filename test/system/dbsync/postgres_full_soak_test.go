@@ -25,7 +25,8 @@ func TestFullSchemaCatchesUpWithEachMutation(t *testing.T) {
 			m.interrupt(afterEarlySteps)
 		}
 
-		// For the first, the sync asks for help if the target's table has its definition. pg_dump can't dump the second.
+		// For the first, the sync asks for help if the target's table has its definition, as TestMigrationsThatReshapeAUsersTable pins.
+		// pg_dump can't dump the second.
 		if !strings.Contains(mutation, "DROP EXPRESSION") && !strings.Contains(mutation, "LANGUAGE script") {
 			t.Log(mutation)
 			m.inSource(mutation)

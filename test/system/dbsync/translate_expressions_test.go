@@ -15,6 +15,7 @@ import (
 )
 
 // expressionGrammar has the leaves and the branches of numbers, conditions and texts.
+// TestExpressionsWithAnotherMeaningAreNotTranslated pins what it leaves out, such as divisions.
 var expressionGrammar = map[string][2][]string{
 	"$n": {
 		{"i", "d", "b", "0", "1", "-2", "1.5"},
@@ -62,6 +63,7 @@ func TestTranslatedExpressionsHaveTheValuesOfTheSource(t *testing.T) {
 			t.Fatal(err, left)
 		}
 
+		// A bool is never 2 here. TestTranslatedTypesAreWidenedAsTheErrorSays pins that value.
 		rows := make([]string, 40)
 		for i := range rows {
 			pick := func(values ...string) string { return append(values, "NULL")[random.IntN(len(values)+1)] }

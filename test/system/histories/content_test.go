@@ -32,6 +32,7 @@ func (c content) lines(columns []column) []string {
 }
 
 // canonical removes the differences in how systems spell one value.
+// TestSQLTargetsGetTheValuesOfEachType and TestPostgresValuesAndTypesArriveUnchanged pin the exact spellings.
 func (c column) canonical(value string) string {
 	switch {
 	case c.is("numeric", "decimal") && strings.Contains(value, "."):
@@ -51,7 +52,8 @@ func (c column) canonical(value string) string {
 	return value
 }
 
-// difference says how got differs from c in these columns, or returns "".
+// difference says how got differs from c in these columns, or returns "". The target may have more:
+// TestPostgresSchemaChangesAreFollowed pins that it keeps dropped ones.
 func (c content) difference(got content, columns []column) string {
 	if got.names == nil {
 		return "the table is missing"

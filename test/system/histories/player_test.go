@@ -195,7 +195,7 @@ func (p *player) write(statement string) error {
 }
 
 func (p *player) control(step string) error {
-	// mqb may have to wait for the open transaction.
+	// mqb may have to wait for the open transaction, as TestPostgresNewTableThatIsBeingLoadedWaitsAlone pins.
 	if p.writer.pending != nil && startsWith(step, await, drain, stop) {
 		return errRefused
 	}

@@ -79,6 +79,8 @@ func (p *player) controlRoute(step string) error {
 		return route.stopped()
 	}
 
+	// A stop that names a table is excused. TestWhatHappensToTablesIsFollowedOrReported and
+	// TestRowsThatComeOrGoWithoutChangesAreAGap pin such stops.
 	route.hasStopped = true
 	return nil
 }
@@ -108,7 +110,8 @@ func (p *player) compareRoute() error {
 
 // comparableColumns returns those that a consumer can follow by name. Messages don't announce migrations, so
 // that leaves out added and renamed columns, and all of a table that has no key, a new key or a new name.
-// TestATableAlteredWhileTheRouteRuns pins the messages after such changes of columns.
+// TestATableAlteredWhileTheRouteRuns pins the messages after such changes of columns, and
+// TestChangesHaveTheKeyAndTheNameThatTheirTableHad those of such tables.
 func (p *player) comparableColumns(final table) []column {
 	columns, key := final.stored(), namesOf(final.key())
 
@@ -202,7 +205,7 @@ func applyChanges(changes []change, final table) content {
 		case "delete":
 			delete(rows, key)
 		default:
-			// An update lacks unchanged large values.
+			// An update lacks unchanged large values, as TestChangesSayWhatTheyChangedAndWhatTheyLack pins.
 			oldKey, row := cmp.Or(keyText(change.oldKey), key), map[string]json.RawMessage{}
 			maps.Copy(row, rows[oldKey])
 			maps.Copy(row, change.row)

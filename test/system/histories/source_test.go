@@ -27,6 +27,7 @@ type tableState struct {
 	identity string
 }
 
+// compare leaves out generated columns. TestAGeneratedColumnIsLeftOutOfTheTarget pins them.
 func (t tableState) compare(seen view) string { return t.difference(seen[t.name], t.stored()) }
 
 // compare describes the first table that differs, or returns "".
@@ -124,6 +125,7 @@ func (w *writer) attempt(statement string) error {
 }
 
 // classify tells the source's own refusals from those that mqb has caused, and from mistakes of the test.
+// TestATableThatLosesItsKeyRefusesUpdatesUntilTheSyncRuns pins the refusal that leavesIdentities excuses.
 func (w *writer) classify(statement string, err error) error {
 	if refusal, ok := errors.AsType[*pgconn.PgError](err); ok {
 		if refusal.Routine == "CheckCmdReplicaIdentity" && !w.leavesIdentities {

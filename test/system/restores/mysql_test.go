@@ -102,7 +102,7 @@ func testRestoredDisk(t *testing.T, s *shop) {
 	wantRows(t, streamed, s.rows())
 	late := append(s.copy(), streamed...)
 
-	// MariaDB logs only seconds, and no real restore is that fast.
+	// MariaDB logs only seconds, and no real restore is that fast. TestMarksOfMariaDBDifferOnlyByTheirSecond pins that.
 	restore()
 	s.exec("SET timestamp = unix_timestamp() + 1")
 

@@ -44,6 +44,8 @@ func TestLoggedColumnsGetTheirOwnNumbersOrNone(t *testing.T) {
 		latest := &versions[len(versions)-1]
 		for _, version := range versions {
 			numbers, ok := align(findCandidates(&versions[0], latest), lists.Map(version.Attributes, func(column postgres.StoredColumn) string { return column.Name }))
+
+			// TestDroppedColumnsCanLeaveLoggedOnesWithoutNumbers pins both excuses for drops.
 			if !ok && !drops {
 				t.Fatalf("seed %d: no proof, although no column was dropped", seed)
 			}
@@ -53,6 +55,25 @@ func TestLoggedColumnsGetTheirOwnNumbersOrNone(t *testing.T) {
 					t.Fatalf("seed %d: %v got the numbers %v", seed, version.Attributes, numbers)
 				}
 			}
+		}
+	}
+}
+
+// The table had the columns id, a and b. The log has the names id and x.
+func TestDroppedColumnsCanLeaveLoggedOnesWithoutNumbers(t *testing.T) {
+	t.Parallel()
+	id := postgres.StoredColumn{Number: 1, Name: "id"}
+	base := &postgres.Storage{LastNumber: 3, Attributes: []postgres.StoredColumn{id, {Number: 2, Name: "a"}, {Number: 3, Name: "b"}}}
+
+	for name, test := range map[string]struct {
+		latest postgres.Storage
+		want   []int // nil if there is no proof
+	}{
+		"both are dropped":           {postgres.Storage{LastNumber: 3, Attributes: []postgres.StoredColumn{id}}, []int{1, 0}},
+		"a new column replaces both": {postgres.Storage{LastNumber: 4, Attributes: []postgres.StoredColumn{id, {Number: 4, Name: "x", Writer: 1}}}, nil},
+	} {
+		if got, ok := align(findCandidates(base, &test.latest), []string{"id", "x"}); !slices.Equal(got, test.want) || ok != (test.want != nil) {
+			t.Errorf("%s: got %v and %t, want %v", name, got, ok, test.want)
 		}
 	}
 }

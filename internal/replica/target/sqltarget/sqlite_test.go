@@ -83,6 +83,7 @@ func TestSQLiteKeepsEachBitOfADouble(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var rows []db.Row
 	for len(rows) < 10_000 {
+		// TestSQLTargetsStopAtAValueThatTheyCannotHold pins NaN.
 		if number := math.Float64frombits(random.Uint64()); !math.IsNaN(number) {
 			rows = append(rows, row(strconv.FormatFloat(number, 'g', -1, 64)))
 		}

@@ -77,7 +77,8 @@ func copyBesideMigrations(t testing.TB, freeze time.Duration) (longestWait time.
 		}
 	}
 
-	if thaw(); freeze < time.Minute { // so many migrations would outdate each copy of the history
+	// So many migrations would outdate each copy of the history. TestPostgresCopyWithoutAKeyGivesUpItsSnapshotOnlyIfItMust pins which do.
+	if thaw(); freeze < time.Minute {
 		stop()
 	}
 
