@@ -19,6 +19,9 @@ const (
 	letterTwice    = "a dead letter is repeated"
 	countedTwice   = "the aggregate counts a message twice"
 	outputsDiffer  = "the outputs of a fanout have different messages"
+	messageLacks   = "an output lacks a message"
+	gapInGroup     = "an output lacks a message after its first one"
+	countsClash    = "two messages have one count, or one message has two"
 )
 
 // excusedHistory causes a flaw that the oracle excuses.
@@ -43,6 +46,67 @@ func (s script) addCase(kind string) {
 	s.change(func(plan *routePlan) { plan.groups[0].outputs = slices.Insert(plan.groups[0].outputs, 0, added) })
 }
 
+// writeLate freezes the owner in a write, and thaws it after the output has refused the records to its successor.
+func (s script) writeLate() {
+	for _, process := range s.w.alive {
+		if len(process.status()) > 0 {
+			process.freeze("output write")
+			defer process.thaw()
+		}
+	}
+
+	s.during("a", isFull, func() {})
+}
+
+// skipHalfWrittenRecord sets the position past record 7, which only the output a has.
+func (s script) skipHalfWrittenRecord() {
+	s.inputs[0].appendRecords(7 - s.inputEnds()[0])
+	s.waitDone()
+
+	s.setFailure("b", isBroken)
+	s.inputs[0].appendRecords(1)
+	<-time.After(time.Second)
+	s.skipRecords()
+	<-time.After(5 * time.Second)
+
+	s.setFailure("b", "")
+}
+
+// leaveFanoutAfterLetter makes a the only output after it has written letters, but not its position.
+// The ids of letters name their leg only in a composed output, so the dlq can't recognize the repeats.
+func (s script) leaveFanoutAfterLetter() {
+	s.setFailure(lettersID, isHanging)
+	s.inputs[0].appendRecords(30)
+	<-time.After(time.Second)
+
+	s.setFailure("a", isBroken)
+	s.setFailure(lettersID, "")
+	<-time.After(time.Second)
+
+	for _, name := range generatedNodes {
+		s.w.crashNode(name)
+		defer s.w.startNode(name)
+	}
+
+	s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
+	s.setFailure("a", "")
+}
+
+// replaceSwitch removes the last group while its case is ahead of its default, and adds another switch. No run sees the first change.
+func (s script) replaceSwitch() {
+	s.during("b", isBroken, func() {
+		for _, name := range generatedNodes {
+			s.w.crashNode(name)
+			defer s.w.startNode(name)
+		}
+
+		added := s.plan.clone().groups[1]
+		added.id, added.outputs[0].id, added.outputs[1].id = "other", "c", "d"
+		s.change(func(plan *routePlan) { plan.groups, plan.isFanout = plan.groups[:1], false })
+		s.change(func(plan *routePlan) { plan.groups, plan.isFanout = append(plan.groups, added), true })
+	})
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
@@ -56,7 +120,22 @@ func excusedHistories() map[string]excusedHistory {
 		})
 	}
 
+	const stored = "postgres://state/db"
+	reset := func(s script) { s.startAgain("reset", s.plan.clone()) }
+
 	return map[string]excusedHistory{
+		"a fanout becomes a single output": {routePlan{dlq: "unique", groups: tables}, script.leaveFanoutAfterLetter, letterTwice, "dlq: effectively-once"},
+		"an earlier owner writes late":     {routePlan{dlq: "unique", groups: single(outputPlan{id: "a", kind: "keyed"})}, script.writeLate, inOutputAndDLQ, ""},
+		"checkpoint set skips a record":    {routePlan{groups: tables}, script.skipHalfWrittenRecord, messageLacks, ""},
+		"an output is added": {routePlan{groups: tables}, func(s script) {
+			s.change(func(plan *routePlan) { plan.groups = append(plan.groups, single(toTable("c"))...) })
+		}, messageLacks, ""},
+		"a switch is replaced between two runs": {routePlan{groups: append(single(toTable("x")), keyed...)}, script.replaceSwitch, gapInGroup, ""},
+		"a queue is reset":                      {routePlan{isQueue: true, groups: tables}, reset, messageLacks, ""},
+		"deduplication is created again":        {routePlan{dedupKey: ownKey, groups: tables}, func(s script) { s.startAgain("delete", s.plan.clone()) }, messageLacks, ""},
+		"an aggregate is reset":                 {routePlan{aggregate: stored, groups: tables}, reset, countedTwice, ""},
+		"an aggregate in memory":                {routePlan{aggregate: memoryState, groups: tables}, script.restartNodes, countsClash, ""},
+		"an aggregate after a lookup":           {routePlan{hasLookup: true, drops: true, aggregate: stored, groups: tables}, breakB, countsClash, ""},
 		"a key in two partitions": {routePlan{partitions: 2, dedupKey: sharedKey, groups: tables}, func(s script) {
 			s.during("b", isBroken, func() {
 				s.restartNodes()
@@ -153,6 +232,7 @@ func (s script) findFlaws(series string) (flaws []string) {
 		}
 	}
 
+	var earlier []written
 	expected, _ := s.expect()
 	letters, holders := s.holdingsOf(series, lettersID), map[messageID]int{}
 	for _, group := range s.plan.groups {
@@ -162,8 +242,14 @@ func (s script) findFlaws(series string) (flaws []string) {
 		}
 
 		held := s.holdingsOf(series, ids...)
+		hasBegun := false
 		for _, e := range expected {
 			rows := held.of(e)
+			isLacking := len(rows)+len(letters.of(e)) == 0 && !e.isFiltered
+			hasBegun = hasBegun || len(rows) > 0
+			note(isLacking, messageLacks)
+			note(isLacking && hasBegun, gapInGroup)
+
 			for _, r := range rows {
 				holders[r.messageID]++
 				isRefused := slices.ContainsFunc(s.outside.refusers[r.messageID], func(by string) bool { return by == wholeRoute || by == group.id || by == r.output })
@@ -172,6 +258,10 @@ func (s script) findFlaws(series string) (flaws []string) {
 				note(r.messageID == rows[0].messageID && r.output != rows[0].output, inTwoCases)
 				note(isRefused && len(letters[r.messageID]) >= len(s.outside.refusers[r.messageID]), inOutputAndDLQ)
 				note(int64(r.Seen.Count) > r.N/3+1, countedTwice)
+				note(slices.ContainsFunc(earlier, func(other written) bool {
+					return r.Seen.Count > 0 && other.aggregateKey() == r.aggregateKey() && (other.messageID == r.messageID) != (other.Seen == r.Seen)
+				}), countsClash)
+				earlier = append(earlier, r)
 			}
 
 			note(len(letters.of(e)) > len(s.refusersOf(e)), letterTwice)

@@ -19,7 +19,8 @@ const (
 // oracle knows what was promised. It judges by the plan, by what explain said and by what the outputs
 // hold, and never looks at checkpoint records or counters.
 //
-// TestWhatTheOracleExcuses pins its excuses for queues, shared keys, new cases, lookups and filters by chance.
+// TestWhatTheOracleExcuses pins its excuses for queues, shared keys, new cases, lookups, filters by chance, late writes,
+// added and removed outputs, skipped records, new series and counts.
 type oracle struct {
 	// promised is the weakest guarantee that explain has given for an output, or for any dlq.
 	promised map[string]route.Guarantee
@@ -272,6 +273,7 @@ func (g *generated) mayPassTwice(e *expectation) bool {
 func (g *generated) checkLetters(expected []*expectation, letters holdings) {
 	for _, e := range expected {
 		count, refusers := len(letters.of(e)), g.refusersOf(e)
+		// TestWhatTheOracleExcuses pins that a letter gets another id if its output leaves a fanout.
 		isOnce := g.oracle.promisesOnce(lettersID) && !g.oracle.wasReshaped && !g.mayPassTwice(e)
 		if count > 0 && len(refusers) == 0 || isOnce && count > len(refusers) {
 			g.w.failf("%v has %d dead letters, and was refused by %v", e.messages, count, refusers)
@@ -373,6 +375,7 @@ func (c *groupCheck) checkRow(r written, e *expectation) {
 
 	value := int(r.N)
 	switch {
+	// TestASwitchOnAnAggregateKeepsItsChoices pins a switch on a count in memory.
 	case c.group.switchBy == byCount && c.keepsCounts():
 		value = r.Seen.Count
 	case c.group.switchBy != byNumber:

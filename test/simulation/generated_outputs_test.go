@@ -234,6 +234,7 @@ func metadataOf(batch *message.Batch, name string) func(i int) string {
 // checkRow returns why the output refuses a row. It always refuses some if the route can take that.
 func (w *outputWriter) checkRow(o *outside, r row) error {
 	alwaysRefuses := (r.N+int64(r.I+len(w.ID)))%11 == 4 && (w.site.DeadLetters != nil || w.g.first.drops)
+	// A part must be the same when it is built again, as TestAPromisedPartWhoseRecordIsNowRefusedIsAGap pins.
 	refusesNow := o.failures[w.ID] == isFull && (r.N+int64(r.I))%3 != 0 && w.kind != "parts"
 	if w.claim.Leg != connectors.LegDeadLetters && (alwaysRefuses || refusesNow) {
 		return o.refuse(w.ID, r.messageID)

@@ -333,7 +333,8 @@ func (w *world) checkLostData() {
 	class := "class=gap"
 	if which == regress {
 		// Use a record older than the mark. A record after the last claim would not be
-		// detected; docs/design/spec/restored.pml describes this window.
+		// detected; docs/design/spec/restored.pml describes this window, and
+		// TestARestoredStoreCostsNoCommittedLineOfAnAppendedFile pins it.
 		key := harmed.key(0)
 		mark, err := lease.NewOwners(w.operator, w.keys, "", "", nil).Claimed(context.Background(), harmed.uid, partitionID(0), "out")
 		if err != nil || mark == nil {

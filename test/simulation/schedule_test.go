@@ -138,6 +138,7 @@ func (a *almanac) checkRoute(value []byte) {
 }
 
 // checkEnd demands each record once that the input had when the run began.
+// TestTriggeredRunsShowInRoutesConsoleAndMetrics pins that a run may fail instead.
 func (a *almanac) checkEnd(run lease.ScheduledRun) {
 	if run.Failed {
 		a.failed++

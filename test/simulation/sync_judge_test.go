@@ -10,6 +10,7 @@ import (
 )
 
 // syncJudge sees each state of a sync's target.
+// TestStatesOfASyncTargetThatTheSourceNeverHad pins what it accepts although the source never had it.
 type syncJudge struct {
 	// altersApart leaves the migrated tables to the comparison at the end.
 	altersApart bool

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,6 +31,57 @@ func TestSyncs(t *testing.T) {
 		defer w.end()
 		w.runHistory()
 	})
+}
+
+func TestStatesOfASyncTargetThatTheSourceNeverHad(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		migrate func(app *application)
+		want    string // the commit and the columns of a and b, for each state of the target
+	}{
+		"a column is renamed before its commit shows": {func(app *application) {
+			app.define(db.EventAltered, app.tables["a"].Edited(func(table *db.Table) { table.Columns[1].Name = "y" }))
+		}, "1 a:id a:y; 2 a:id a:y"},
+		"a new table appears after its commit": {func(app *application) { app.create("b", 0) }, "2 a:id a:x; 2 a:id a:x b:id b:x"},
+		"a dropped column stays": {func(app *application) {
+			table := app.tables["a"].Edited(func(table *db.Table) { table.Columns = table.Columns[:1] })
+			app.define(db.EventAltered, table.Mapped(func(row db.Row) db.Row { return row[:1] }))
+		}, "2 a:id a:x"},
+		"a dropped table stays": {func(app *application) {
+			app.events = append(app.events, db.Event{Kind: db.EventRewritten, Table: app.tables["a"].Table, Reason: "it was dropped"})
+			delete(app.tables, "a")
+		}, "2 a:id a:x"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, job := newSyncWorld(t, 1), replica.Job{Owner: state.Owner{ID: "command"}, Drains: true}
+			w.target = &dbtest.Target{} // it alters tables outside of transactions
+			operator := w.connect(context.Context.Err, 0)
+			if err := operator.Run(t.Context(), job); err != nil {
+				t.Fatal(err)
+			}
+
+			states := []string{spellState(w.judge.shown)}
+			operator.Target = w.target.Client(context.Context.Err, func(shown dbtest.State) { states = append(states, spellState(shown)) })
+			c.migrate(&w.app)
+			w.app.commit()
+
+			err := operator.Run(t.Context(), job)
+			if got := strings.Join(slices.Compact(states)[1:], "; "); err != nil || got != c.want {
+				t.Errorf("%s: got %q, %v, want %q", name, got, err, c.want)
+			}
+		})
+	}
+}
+
+func spellState(shown dbtest.State) string {
+	text := string(shown["ticks"].Rows[0][1])
+	for _, name := range migratedTables {
+		for i := 0; shown[name].Table != nil && i < len(shown[name].Columns); i++ {
+			text += " " + name + ":" + shown[name].Columns[i].Name
+		}
+	}
+
+	return text
 }
 
 // blindSource finds no table in its snapshots.

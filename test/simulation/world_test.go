@@ -327,7 +327,7 @@ func (j *journal) Handle(_ context.Context, record slog.Record) error {
 	switch {
 	case record.Message == "run ended by a panic" && strings.Contains(line, errTripped):
 	case record.Message == "recovered from a panic" && strings.Contains(line, fmt.Sprintf("%T", sabotage{})):
-	case record.Message == "the partition ignores its cancellation":
+	case record.Message == "the partition ignores its cancellation": // see TestWedgedOwnerLosesItsPartitionOnlyAfterItsTime
 	case strings.HasPrefix(record.Message, "scheduled run failed") && strings.Contains(line, "connection lost"): // a storm can block it
 	case record.Message == "partition stopped" && j.w.generated != nil: // its outputs break
 	case record.Message == "partition stopped" && (strings.Contains(line, "class=regressed") || strings.Contains(line, "class=gap")) && !j.w.faulty.Load():
