@@ -190,7 +190,7 @@ func setAsideWithCrashes(o *operator, kind string, seed uint64) {
 		}
 
 		for _, payload := range o.replayed {
-			o.refuse[payload] = kind == plain // there, nothing fences a stale owner
+			o.refuse[payload] = kind == plain // see TestAStaleOwnerWritesARecordThatIsSetAsideToAPlainOutput
 		}
 
 		for _, n := range bad {
@@ -204,7 +204,7 @@ func setAsideWithCrashes(o *operator, kind string, seed uint64) {
 		o.t.Errorf("seed %d: the letters are %v, but the operator saw %v of %v", seed, o.replayed, seen, bad)
 	}
 
-	if kind == plain { // at least once
+	if kind == plain { // at least once, as TestWhatARunWithoutACommitLeavesBehind pins
 		slices.SortFunc(o.rows, func(a, b string) int { return strings.Compare(fmt.Sprintf("%9s", a), fmt.Sprintf("%9s", b)) })
 		o.rows = slices.Compact(o.rows)
 	}

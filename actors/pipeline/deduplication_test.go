@@ -20,6 +20,7 @@ import (
 
 // Two partitions have many messages with the same keys, and their runs are killed at random.
 // In the end each key is in the output, and only once if that is guaranteed.
+// TestDeduplicationPassesAKeyAgain pins the other case.
 func TestEachKeyIsWrittenOnceWhateverKillsTheRuns(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{tx, state, plain} {
@@ -143,6 +144,7 @@ func (p *keyedPartition) live(kind string, stage connectors.Stage) {
 
 // A queue delivers each message again with another number, to any of its consumers, until it is
 // acknowledged. No key may be lost.
+// TestDeduplicationPassesAKeyAgain pins that one may be repeated.
 func TestNoKeyOfAQueueIsLostWhateverKillsTheRuns(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(100) {

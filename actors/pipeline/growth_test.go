@@ -84,6 +84,7 @@ func TestAGrowingBatchPassesInPortionsWhenRunsAreKilled(t *testing.T) {
 				}
 
 				w.once(total, 3, 5, 25, 30, 31, 45)
+				// TestWhatARunWithoutACommitLeavesBehind pins that a letter may be repeated.
 				if got := letters.letters; !sameSet(got, "5", "25", "30", "31", "45") {
 					t.Errorf("%s, seed %d: dead letters %v", kind, seed, got)
 				}

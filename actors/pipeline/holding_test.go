@@ -19,6 +19,7 @@ import (
 
 // Pairs of messages are up to 30 records apart, and runs are killed at random while they wait for
 // each other. In the end the output has each pair.
+// TestAJoinIsRepeatedWhileAnEarlierMessageWaits pins that it may have more.
 func TestMessagesThatWaitForOthersSurviveKilledRuns(t *testing.T) {
 	t.Parallel()
 	registry := connectors.NewRegistry([]connectors.Type{static.Type(), null.Type()}, middleware.Types())

@@ -190,7 +190,7 @@ func compareWithAlone(t *testing.T, steps []string, mode int, table *message.Tab
 		first += int64(len(payloads))
 	}
 
-	if mode == dropsThenStops { // joined steps have already seen the records after the cut, and may have warned of them
+	if mode == dropsThenStops { // see TestJoinedStepsWarnOfARecordAfterTheOneThatStopsTheRoute
 		got.log.Reset()
 		want.log.Reset()
 	}

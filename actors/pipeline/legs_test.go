@@ -93,6 +93,7 @@ func (c *composed) judgeLeg(t *testing.T, kind string, total int, belongs func(n
 			want = 1
 		}
 
+		// TestWhatARunWithoutACommitLeavesBehind pins the repeats of a plain output.
 		if got != want && (kind != plain || got < want || want == 0) {
 			t.Errorf("%s: record %d is there %d times, want %d", kind, n, got, want)
 		}

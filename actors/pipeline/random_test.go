@@ -119,7 +119,7 @@ func (o *randomRuns) live() {
 
 // run does one run. It returns true at the end of the input.
 func (o *randomRuns) run() bool {
-	if len(o.refuse) == 0 || o.kind != part { // a promised part must have the same content again
+	if len(o.refuse) == 0 || o.kind != part { // see TestAPromisedPartWhoseRecordIsNowRefusedIsAGap
 		o.refuse = map[string]bool{}
 		for n := range o.total {
 			if o.one(15) {
@@ -148,7 +148,7 @@ func (o *randomRuns) run() bool {
 	}
 
 	l.retry(1 + o.below(3))
-	if o.kind != plain { // a message that runs out of retries becomes a dead letter
+	if o.kind != plain { // a message that runs out of retries becomes a dead letter; see TestASpentRetryGoesToTheDLQ
 		l.cfg.WritePolicy.Retry = nil
 	}
 
@@ -293,7 +293,7 @@ func (o *randomRuns) source(l *life) *scriptedReader {
 	return s
 }
 
-// judge checks where all records are.
+// judge checks where all records are. TestWhatARunWithoutACommitLeavesBehind pins the repeats that it accepts.
 func (o *randomRuns) judge() {
 	rows := o.content()
 	if o.kind != plain && !slices.Equal(rows, sorted(rows)) {
