@@ -49,6 +49,7 @@ func TestDropFolderHistories(t *testing.T) {
 }
 
 // noBirthTime matches a position on a file system where a file that has grown may be a new one.
+// TestGapsOfADropFolderThatHasLostNothing pins that gap, and the others that are accepted without a loss.
 var noBirthTime = regexp.MustCompile(`"seal":"\d+:\d+:\d+:0:`)
 
 // delivery is a file that a partner has sent.
@@ -136,6 +137,7 @@ func (h *dropHistory) step() {
 		h.stepFormer()
 	case n < 70:
 		h.loseOwner(h.oneIn(2))
+	// No time passes in the middle of a row. TestRestOfALoadedRowIsAGap pins what would happen.
 	case n < 78 && h.writer == nil && len(h.uploads) > 0:
 		h.pauseUploads()
 	case n < 78 && h.writer == nil:
@@ -230,6 +232,7 @@ func (h *dropHistory) deliver(isInPlace bool) {
 }
 
 // correctFile replaces a file that the output has refused from its first row.
+// TestCorrectedFileReplacesOneWithoutACommit pins that this is a gap unless the output has transactions.
 func (h *dropHistory) correctFile() {
 	if !h.hasFile() || h.writer != nil || h.isUploading() || h.last().loadedBefore != len(h.loaded) {
 		return
@@ -373,6 +376,7 @@ func (h *dropHistory) readOrSleep(r *dropRun) {
 	}
 
 	switch h.endsInGap = errors.Is(err, connectors.ErrGap); {
+	// TestAnEmptyMountIsAGapInAnUnfinishedFileUntilItReturns pins the gap of a missing mount.
 	case h.endsInGap && !h.hasCause && h.isMounted && !noBirthTime.Match(h.record.Position.Token):
 		h.Fatalf("a gap without a cause: %v", err)
 	case h.endsInGap:
@@ -408,6 +412,7 @@ func (h *dropHistory) calmDown() {
 	}
 
 	// If others have deleted the file of the position, only the next one shows that the mount isn't just empty.
+	// TestRestOfAnUploadWaitsForTheNextFileIfOthersDeleteOne pins that.
 	if h.hidesWriters && h.isHarsh && !h.hasFile() {
 		h.deliverRow()
 	}

@@ -195,7 +195,7 @@ func FuzzJoinedLinesAreTheSameAfterEachRestart(f *testing.F) {
 	f.Add("1\nab\nabc\nabcd\nabcde\n2\n", uint16(4), uint8(3))
 	f.Fuzz(func(t *testing.T, text string, maxBytes uint16, batchSize uint8) {
 		if len(text) > 200 || strings.ContainsFunc(text, func(r rune) bool { return r > '~' || r < '\n' }) {
-			return // it may look like another encoding
+			return // it may look like another encoding, as in TestAnEmptyFileThatIsFollowedMayBecomeUTF16
 		}
 
 		text = "0\n" + strings.ReplaceAll(text, "x", strings.Repeat("x", 2000))

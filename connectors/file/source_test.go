@@ -625,11 +625,25 @@ func FuzzLines(f *testing.F) {
 		}
 
 		if bytes.HasPrefix(in, format.BOM) && at > 0 && at < 3 {
-			return // half a byte order mark was not read: nothing is lost
+			return // see TestAByteOrderMarkInTwoWritesIsNoData
 		}
 
 		if !slices.Equal(got, want) {
 			t.Fatalf("%q cut at %d: got %q, want %q", in, at, got, want)
 		}
 	})
+}
+
+func TestAByteOrderMarkInTwoWritesIsNoData(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, rawLines, "\xef\xbb")
+	got, at, err := drain(t, r.mustOpen(message.Position{}))
+	if len(got) > 0 || !errors.Is(err, connectors.ErrEndOfInput) {
+		t.Fatalf("%q, %v", got, err)
+	}
+
+	write(t, r.path, "\xbfa\n")
+	if got, _, err = drain(t, r.mustOpen(at)); !slices.Equal(got, []string{"a"}) {
+		t.Errorf("%q, %v", got, err)
+	}
 }

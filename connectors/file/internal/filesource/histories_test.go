@@ -161,6 +161,7 @@ func (h *history) toggleMount() {
 
 func (h *history) act(steps int) { h.runLoggers(steps) }
 
+// noteGap accepts any gap while the mount is empty. TestAnEmptyMountIsAGapUntilItsFilesReturn pins one.
 func (h *history) noteGap(p *simulatedPartition) {
 	if h.isUnmounted {
 		return

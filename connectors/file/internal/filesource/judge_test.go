@@ -130,6 +130,7 @@ func (h *history) judge() {
 				written[line] = true
 			}
 
+			// TestANewRouteOnAnEmptyLogReadsWhatIsRotatedLater pins that older files outside of the pattern aren't read.
 			if isDue := file.path != "" && (file.isSeen || h.isMatched(file.path)); isDue && h.isUnread(file) && gaps[l] == nil {
 				h.Errorf("lines of %s have not arrived, and no gap is reported", filepath.Base(file.path))
 			}

@@ -151,3 +151,17 @@ func TestGapsThatOnlyDoubtCauses(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEmptyMountIsAGapUntilItsFilesReturn(t *testing.T) {
+	t.Parallel()
+	f := newScriptedFolder(t, "logs/*.log")
+	f.add("logs/app.log", "a\nb")
+	f.expect(map[string]int64{"app.log": 1})
+
+	f.toggleMount()
+	f.expect(map[string]int64{"app.log": -1})
+
+	f.toggleMount()
+	f.add("logs/app.log", "\n")
+	f.expect(map[string]int64{"app.log": 2})
+}
