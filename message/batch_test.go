@@ -12,7 +12,7 @@ import (
 // randomBatch has keys, times, metadata and rows. Some of its messages may have been changed or removed.
 func randomBatch(random *rand.Rand, tables []*message.Table) *message.Batch {
 	text := func() []byte { return fmt.Append(nil, random.Uint64())[:random.IntN(8)] }
-	batch := &message.Batch{Arena: []byte{}} // without an arena, an empty key looks like none
+	batch := &message.Batch{Arena: []byte{}} // see TestAnEmptyKeyLooksLikeNoneWithoutAnArena
 	batch.DescribeAll(tables[random.IntN(len(tables))])
 	for i := range random.IntN(6) {
 		batch.Append(text(), random.Int64(), random.Int64())
@@ -79,6 +79,18 @@ func TestAppendAllCopiesLikeAppendFrom(t *testing.T) {
 		// Removed messages and old keys must not take memory in the copy.
 		if got.Bytes() > want.Bytes()+want.Len() {
 			t.Fatalf("seed %d: %d messages take %d bytes, want about %d", seed, got.Len(), got.Bytes(), want.Bytes())
+		}
+	}
+}
+
+func TestAnEmptyKeyLooksLikeNoneWithoutAnArena(t *testing.T) {
+	t.Parallel()
+	for payload, hasKey := range map[string]bool{"": false, "x": true} {
+		batch := message.NewBatch()
+		batch.Append([]byte(payload), 0, 1)
+		batch.SetKey([]byte{})
+		if (batch.Key(0) != nil) != hasKey {
+			t.Errorf("the key beside %q is %#v", payload, batch.Key(0))
 		}
 	}
 }

@@ -114,6 +114,7 @@ func TestGeneratedSumsAgreeWithFractions(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		random := mathrand.New(mathrand.NewPCG(seed, 0))
+		// TestSumsAndExtremesAreExactTo38Digits pins longer numbers.
 		whole, places := 1+random.IntN(18), random.IntN(19)
 		digits := func(most int) (text string) {
 			for range random.IntN(most + 1) {

@@ -52,6 +52,7 @@ func (h *history) next() *message.Batch {
 func TestChangesGiveTheRowsOfAFreshCopy(t *testing.T) {
 	t.Parallel()
 	// The ways are: only keys, whole old rows, documents, a broker, and steps before and after Debezium's events.
+	// TestChangesThatDifferFromAFreshCopy pins the ways that fail for some steps.
 	const all, direct = "keys full documents broker written read", "keys full documents read"
 	for _, test := range []struct{ steps, output, ways string }{
 		{firstTenant, tableA, all},
@@ -147,6 +148,44 @@ var (
 	rowInside  = modelRow{"id": 1, "tenant": 1, "qty": 5, "doc": "a"}
 	rowOutside = modelRow{"id": 1, "tenant": 2, "qty": 5, "doc": "b"}
 )
+
+// Each history inserts a row, and then changes it.
+func TestChangesThatDifferFromAFreshCopy(t *testing.T) {
+	t.Parallel()
+	const (
+		byTenant = `{set: {k: "${payload:tenant}-${payload:id}"}}, {keep: k}`
+		byMeta   = `switch: {metadata_key: t, cases: {"1": {` + tableA + `}}, default: {` + tableB + `}}`
+	)
+
+	before := modelRow{"id": 1, "tenant": 1, "qty": 5, "doc": modelRow{"city": "Ulm"}}
+	for name, test := range map[string]struct {
+		ways, steps, output string
+		after               modelRow // nil deletes the row
+		want                string
+	}{
+		"the row of an old computed key stays": {"keys documents broker read", byTenant, tableByK, rowOutside,
+			`{"a":{"\"1-1\"":{"k":"1-1"},"\"2-1\"":{"k":"2-1"}}}`},
+		"a field that a mapping no longer finds stays": {"broker", `{transform: {mapping: {id: id, city: doc.city}}}`, tableA, modelRow{"id": 1, "tenant": 1, "qty": 5, "doc": modelRow{}},
+			`{"a":{"1":{"city":"Ulm","id":1}}}`},
+		"a filter after a schema drops a delete": {"broker", `{transform: {schema: {type: object, properties: {qty: {type: string}}}}}, {filter: 'qty == "5"'}`, tableA, nil,
+			`{"a":{"1":{"doc":{"city":"Ulm"},"id":1,"qty":"5","tenant":1}}}`},
+		"a row stays in the old case of a switch on metadata": {"written", `{set_metadata: {t: "${payload:tenant}"}}`, byMeta, rowOutside,
+			`{"a":{"1":{"doc":{"city":"Ulm"},"id":1,"qty":5,"tenant":1}},"b":{"1":{"doc":"b","id":1,"qty":5,"tenant":2}}}`},
+		"an event can't have a computed field": {"written", `{set: {x: {expression: qty + 1}}}`, tableA, rowOutside, "its type is unknown"},
+	} {
+		for way := range strings.FieldsSeq(test.ways) {
+			table, r, op := tablesFor(way)[0], routeFor(t, way, test.steps, test.output), message.OpUpdate
+			if test.after == nil {
+				op = message.OpDelete
+			}
+
+			err := cmp.Or(r.send(changeOf(table, message.OpInsert, nil, before)), r.send(changeOf(table, op, before, test.after)))
+			if got := fmt.Sprint(jsonOf(cmp.Or(r.next, r).tables), err); !strings.Contains(got, test.want) {
+				t.Errorf("%s, %s: got %s, want %s", name, way, got, test.want)
+			}
+		}
+	}
+}
 
 func TestAppendingOutputsAndChosenOperationsGetNoRemovals(t *testing.T) {
 	t.Parallel()

@@ -224,6 +224,7 @@ func TestPlanOfItsOwnResultIsEmpty(t *testing.T) {
 		result := plan.Compute(cluster.in)
 		cluster.applyPlan(result)
 		again := plan.Compute(cluster.in)
+		// TestPlanDefersHandOffsBeyondItsBudget pins what a deferred plan leaves.
 		if len(again.Changes) > 0 && !result.Deferred {
 			t.Fatalf("planned again: %+v", again.Changes)
 		}
@@ -265,6 +266,7 @@ func TestPlanPlacesWhatCanBePlacedAndSaysWhyNot(t *testing.T) {
 				t.Fatalf("%v is on %s but its data is on %s", part.Key, at, part.Node)
 			}
 
+			// TestPlanDefersHandOffsBeyondItsBudget pins this exception.
 			if ok && !mayHold(cluster.in.Rules[part.Route], alive[at]) && !result.Deferred {
 				t.Fatalf("%v is on %s, which its rule bars", part.Key, at)
 			}
@@ -624,4 +626,17 @@ func BenchmarkPlan(b *testing.B) {
 			plan.Compute(in)
 		}
 	})
+}
+
+func TestPlanDefersHandOffsBeyondItsBudget(t *testing.T) {
+	t.Parallel()
+	in := plan.Input{Nodes: makeNodes(2), Partitions: makePartitions(1, 3), MaxMoves: 1,
+		Assigned: map[plan.Key]string{}, Owners: map[plan.Key]string{}, Rules: map[string]plan.Rule{"r0": {Forbidden: []string{nodeName(0)}}}}
+	for _, partition := range in.Partitions {
+		in.Assigned[partition.Key], in.Owners[partition.Key] = nodeName(0), nodeName(0)
+	}
+
+	if result := plan.Compute(in); len(result.Changes) != 1 || !result.Deferred || len(result.Unplaced) > 0 {
+		t.Errorf("got %+v, want two partitions to stay on the forbidden node for now", result)
+	}
 }

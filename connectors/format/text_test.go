@@ -55,6 +55,7 @@ func FuzzUTF16AgreesWithTheStandardLibrary(f *testing.F) {
 	f.Add([]byte("\xfd\xff\x00\xdc"), uint8(5))
 	f.Fuzz(func(t *testing.T, in []byte, step uint8) {
 		in = in[:len(in)&^1]
+		// TestTextIsDecodedAndResumesInTheMiddle pins a byte order mark.
 		if name, _ := markedEncoding(in); name != "" {
 			return
 		}
@@ -75,7 +76,7 @@ func FuzzUTF16AgreesWithTheStandardLibrary(f *testing.F) {
 		}
 
 		// For invalid input, one decoder writes U+FFFD, and the other one a byte that is not
-		// UTF-8.
+		// UTF-8. TestTextInTheWrongEncodingIsABadRecordThatNamesTheOption pins that.
 		if want := string(utf16.Decode(units)); err != nil || string([]rune(string(got))) != want {
 			t.Fatalf("%x: got %q, want %q, %v", in, got, want, err)
 		}
@@ -104,6 +105,7 @@ func FuzzArraysAgreeWithEncodingJSON(f *testing.F) {
 			return
 		}
 
+		// TestABadElementOfAnArrayCostsItselfAlone and TestAnArrayThatIsCutOffIsAnErrorAfterItsGoodRecords pin these.
 		if !valid {
 			return
 		}

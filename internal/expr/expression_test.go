@@ -94,6 +94,7 @@ func TestExpressionRefuses(t *testing.T) {
 }
 
 // Whatever an expression makes of valid JSON is valid JSON.
+// TestAnExpressionOnBytesThatAreNotUTF8 pins a payload that is not UTF-8.
 func FuzzExpression(f *testing.F) {
 	for _, s := range []string{`{a: x, b: number(y) + 1, c: [meta.k, json(z)]}`, `x ?? {a: -y}`, `{a: concat(x, "<>") , b: y % 3, c: y / 7}`, `{a: len(x) > 1 ? lower(x) : $root["a.b"]}`, "{a: map([x, y], `${#}`), b: x[0:1]}"} {
 		f.Add(s, `{"x":"A","y":17,"z":"[1]","a.b":1e3}`)
@@ -153,5 +154,20 @@ func TestATextOfNothingButBracketsDoesNotEndTheProcess(t *testing.T) {
 	payload := []byte(`{"x":"` + strings.Repeat("[", 16<<20) + `"}`)
 	if got, err := x.Append(nil, payload, one(string(payload)), 0); err == nil {
 		t.Errorf("%.40s, %v", got, err)
+	}
+}
+
+func TestAnExpressionOnBytesThatAreNotUTF8(t *testing.T) {
+	t.Parallel()
+	const payload = "{\"x\":\"a\xff\",\"o\":[\"\xff\"]}"
+	for expression, want := range map[string]string{`{k: x}`: "{\"k\":\"a\xff\"}", `{k: o}`: "{\"k\":[\"\xff\"]}", `{k: x + "b"}`: "{\"k\":\"a\ufffdb\"}"} {
+		x, err := expr.CompileExpression(expression)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if got, err := x.Append(nil, []byte(payload), one(payload), 0); err != nil || string(got) != want {
+			t.Errorf("%s: %+q, %v", expression, got, err)
+		}
 	}
 }

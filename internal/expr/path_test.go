@@ -15,6 +15,7 @@ func FuzzPathsFindWhatEncodingJSONFinds(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload string) {
 		got := fieldPath{memberStep("a")}.find(payload).Raw
 		var want map[string]json.RawMessage
+		// TestAPathFindsAValueInADamagedPayload pins invalid JSON.
 		if !jsontext.Valid([]byte(payload)) || json.Unmarshal([]byte(payload), &want) != nil {
 			return
 		}
@@ -36,4 +37,13 @@ func FuzzDateTexts(f *testing.F) {
 		moved, _ := moveDate(1)(start.(moment), []any{duration})
 		_, _ = formatMoment(moved.(moment), []any{format})
 	})
+}
+
+func TestAPathFindsAValueInADamagedPayload(t *testing.T) {
+	t.Parallel()
+	for payload, want := range map[string]string{`{"a":1,"b"`: "1", `{"a":1}x`: "1", `{"b":tru,"a":1}`: "1", `{"b":"x,"a":1}`: ""} {
+		if got := (fieldPath{memberStep("a")}).find(payload).Raw; got != want {
+			t.Errorf("%s: got %q, want %q", payload, got, want)
+		}
+	}
 }

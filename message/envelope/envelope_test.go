@@ -10,6 +10,7 @@ import (
 )
 
 // Any line is one message, and that message survives being written and read.
+// TestAnEnvelopeLosesLineEndsInJSONAndTheMarkOfBytes pins the exceptions.
 func FuzzEnvelopesReadBack(f *testing.F) {
 	for _, line := range []string{
 		`{"message_id":"a","payload":"x\n","metadata":{"kind":"order"}}`,
@@ -48,4 +49,16 @@ func FuzzEnvelopesReadBack(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestAnEnvelopeLosesLineEndsInJSONAndTheMarkOfBytes(t *testing.T) {
+	t.Parallel()
+	batch := message.NewBatch()
+	batch.Append([]byte("{\"a\": 1,\n\"b\":2}"), 0, 1)
+	batch.AddText(envelope.BytesKey, "0")
+
+	const want = `{"message_id":"id","payload":{"a": 1, "b":2}}`
+	if got := envelope.Append(nil, batch, 0, []byte("id"), true, false); string(got) != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

@@ -54,9 +54,19 @@ func FuzzEscapesAreReadOrReported(f *testing.F) {
 			}
 		}
 
+		// TestEscapesThatAScannerDoesNotExpect pins both ways in which they are reported.
 		unaware := scannerWith(t, BackslashUnknown)
 		if got, last := convert(t, unaware, escaped, int(block)+1); string(got) != string(want) && !unaware.MayHaveEscapes() && last.Status != OpenQuote {
 			t.Errorf("%q is misread in silence: %s", escaped, got)
 		}
 	})
+}
+
+func TestEscapesThatAScannerDoesNotExpect(t *testing.T) {
+	for text, want := range map[string]Status{`"a 5\" nail",b` + "\n": EscapedQuote, `a,"b\""` + "\n": OpenQuote} {
+		unaware := scannerWith(t, BackslashUnknown)
+		if got, last := convert(t, unaware, []byte(text), len(text)); last.Status != want || want == EscapedQuote && !unaware.MayHaveEscapes() {
+			t.Errorf("%q: got %s and %+v", text, got, last)
+		}
+	}
 }

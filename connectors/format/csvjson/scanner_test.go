@@ -153,6 +153,7 @@ func TestHeaderFields(t *testing.T) {
 
 // FuzzAgreesWithEncodingCSV compares the scanner with the standard library, which refuses quotes in
 // the middle of a field.
+// TestRecords pins those and CRLF inside quotes, and TestBadQuotesAreNamedByTheirPlace the refusals.
 func FuzzAgreesWithEncodingCSV(f *testing.F) {
 	for _, s := range []string{
 		"a,b\n1,2\n", "a,b\r\n\"1\r\n\",2\r\n", "a\n\n\n1", "a,b\n\"x\"\"y\",\\\n", "\"a\n", "a\"b,c\n", "\"a\"b\n", ",,,\n,,,\n",

@@ -83,6 +83,7 @@ func TestComputedAmountsFitIfTheirExactResultFits(t *testing.T) {
 	t.Parallel()
 	random, c := rand.New(rand.NewPCG(1, 2)), &Converter{Target: message.SystemPostgres}
 	draw := func() (*big.Rat, float64) {
+		// TestLargeComputedAmounts pins amounts of more than a million.
 		cents := random.Int64N(int64(math.Pow10(1 + random.IntN(8))))
 		return big.NewRat(cents, 100), float64(cents) / 100
 	}
@@ -136,5 +137,23 @@ func TestADateWithOneReadingIsRead(t *testing.T) {
 	value, _ := c.Read([]byte(`"03/25/2026"`), germanCell)
 	if got, err := c.FitField(value, day, Field{}); err == nil {
 		t.Errorf("a date against csv.date_format became %s", got.Text)
+	}
+}
+
+func TestLargeComputedAmounts(t *testing.T) {
+	t.Parallel()
+	wideMoney := &column{Type: message.TypeDecimal, Size: 20, Scale: 2}
+	for _, e := range []struct {
+		a, b float64
+		want string
+	}{
+		{1000000000.1, 1000000000.2, "2000000000.30"},
+		{1000000000.1, -1000000000, "refused"},
+		{10000000000000.1, 0.2, "refused"},
+	} {
+		raw := strconv.FormatFloat(e.a+e.b, 'g', -1, 64)
+		if got, _ := fitField(&Converter{Target: message.SystemPostgres}, raw, wideMoney, Field{}); got != e.want {
+			t.Errorf("%s became %s, want %s", raw, got, e.want)
+		}
 	}
 }

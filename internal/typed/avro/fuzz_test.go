@@ -26,6 +26,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var want, got any
 		decoded, err := codec.Decode(nil, data)
+		// TestDecodingRefusesBadData pins surplus bytes and texts that are not UTF-8, and TestEachBranchReturns an infinity beside a string.
 		if rest, peerErr := peer.Decode(data, &want); peerErr != nil || len(rest) > 0 || errors.Is(err, fields.ErrNotUTF8) || bytes.Contains(decoded, []byte("Infinity")) {
 			return
 		}

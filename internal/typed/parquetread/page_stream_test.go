@@ -50,6 +50,7 @@ func FuzzSnappyStreamAgreesWithTheLibrary(f *testing.F) {
 	f.Add([]byte("\x09\xf0\x01ab\x01\x02\x0b\x01\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, block []byte) {
 		size, err := snappy.DecodedLen(block)
+		// TestPageLargerThanTheLimit pins a copy from further back.
 		if err != nil || size > snappyHistory {
 			return
 		}

@@ -13,6 +13,7 @@ import (
 )
 
 // stricter matches the errors for data that the library would change, or follow deeper.
+// TestDecodingFollowsTheRulesOfTheFormat and TestHugeMessagesAreRefused pin them.
 var stricter = regexp.MustCompile("more bits|another type|levels")
 
 // FuzzDecode compares with the library: it must read the same message from the data and from our copy of it.

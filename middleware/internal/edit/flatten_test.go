@@ -99,6 +99,7 @@ func FuzzFlattenKeepsEachValue(f *testing.F) {
 		c.t = t
 		b := batchOf(payload)
 		nested, isValid := parseJSON(payload)
+		// TestFlatten pins the refusals, and that an object such as {"$date":"2026"} stays whole.
 		if c.run(b) != nil || !isValid || strings.Contains(payload, "$") || strings.Contains(payload, `\u0024`) {
 			return
 		}

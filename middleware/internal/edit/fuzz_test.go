@@ -83,6 +83,7 @@ func FuzzStepsAgreeWithDecodedJSON(f *testing.F) {
 				equal(t, steps+" keeps JSON valid", json.Valid(b.Payload(i)) || !isValid, true)
 			}
 
+			// TestPathsSelectEachSpellingOfAField pins deeper lists, and TestSplit a list that occurs more than once.
 			if object, ok := want.(map[string]any); ok && isValid && references[steps] != nil && strings.Count(payload, "[") < 60 {
 				references[steps](object)
 				got, _ := parseJSON(payloads(b))
@@ -105,6 +106,7 @@ func FuzzPatternsAgreeWithPackageTime(f *testing.F) {
 		payload, _ := json.Marshal(map[string]string{"a": text})
 		got := c.result(batchOf(string(payload)))
 
+		// TestWhatTheFuzzTargetsLeaveOut pins the first years and the largest offsets.
 		switch want, err := time.Parse(layout, text); {
 		case err != nil && strings.Contains(err.Error(), "day out of range"):
 			equal(t, text+" is refused", strings.HasPrefix(got, "bad: "), true)
@@ -124,6 +126,7 @@ func FuzzARecentTimeGetsItsYearBack(f *testing.F) {
 		const day = 24 * 3600
 		written := time.Unix(8*day+int64(seconds), 0).UTC()
 		b := batchOf(`{"a":"` + written.Format(time.Stamp) + `"}`)
+		// TestTheYearOfALineChangesAtTheAgeOf358Days pins what happens outside of this window.
 		b.SetTime(1000 * (written.Unix() - 7*day + int64(delay%(365*day))))
 
 		c.t = t
@@ -147,5 +150,17 @@ func FuzzSettingsAreRefusedOrWork(f *testing.F) {
 				equal(t, steps+" keeps JSON valid", json.Valid(b.Payload(0)), true)
 			}
 		}
+	})
+}
+
+func TestWhatTheFuzzTargetsLeaveOut(t *testing.T) {
+	t.Parallel()
+	const parse = `parse_date: {fields: a, format: "%F %R %z"}`
+	check(t, nil, []example{
+		{parse, `{"a":"0001-01-01 12:00 +0000"}`, `{"a":"0001-01-01T12:00:00Z"}`},
+		{parse, `{"a":"0001-01-01 00:00 +0100"}`, `{"a":"0001-12-31T23:00:00Z BC"}`},
+		{parse, `{"a":"0000-06-01 00:00 +0000"}`, "bad: is not a date"},
+		{parse, `{"a":"2026-01-01 00:00 +2400"}`, "bad: is not a date"},
+		{`mask: $..p`, strings.Repeat("[", 2000) + strings.Repeat("]", 2000), "bad: deep"},
 	})
 }

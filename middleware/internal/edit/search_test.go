@@ -66,6 +66,7 @@ func FuzzASearchAgreesWithADecodedTree(f *testing.F) {
 			eachObject(want, atTop)
 			editTree(want, atName)
 
+			// TestPathsSelectEachSpellingOfAField and TestWhatTheFuzzTargetsLeaveOut pin these refusals.
 			isTooDeep := strings.Contains(text, "bad: ") && (strings.Count(payload, "[") >= 60 && c != mask || !jsontext.Valid([]byte(payload)))
 			if got, isValid := parseJSON(text); !isTooDeep && (!isValid || !reflect.DeepEqual(got, want)) {
 				t.Errorf("%s: got %s, want %v", payload, text, want)

@@ -249,6 +249,7 @@ func FuzzFlatSchema(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record []byte, options uint8) {
 		// The names of the record before it are those of any other record.
 		flat, tree := compiled[options%4].flat, compiled[options%4].tree
+		// TestBothFormsWithAHugeExponent pins these.
 		if bytes.ContainsAny(record, "eE") && regexp.MustCompile(`[eE][+-]?[0-9]{4}`).Match(record) {
 			t.Skip("beyond what is compared")
 		}
@@ -259,4 +260,22 @@ func FuzzFlatSchema(f *testing.F) {
 			t.Fatalf("%q: first %q, then %q", record, first, again)
 		}
 	})
+}
+
+func TestBothFormsWithAHugeExponent(t *testing.T) {
+	t.Parallel()
+	flat, tree := both(t, `{"type":"object","properties":{"id":{"type":"integer"},"n":{"type":"number"}}}`, Options{Coerce: true})
+	for record, want := range map[string][2]bool{ // whether the one pass and the tree accept it
+		`{"n":1e9999}`:     {true, true},
+		`{"id":1e9999}`:    {false, false},
+		`{"id":1e-9999}`:   {false, false},
+		`{"n":1e2000000}`:  {true, false},
+		`{"id":1e2000000}`: {false, false},
+	} {
+		_, flatErr := flat.apply(nil, []byte(record))
+		_, treeErr := tree.apply(nil, []byte(record))
+		if want != [2]bool{flatErr == nil, treeErr == nil} {
+			t.Errorf("%s: in one pass %v, in memory %v", record, flatErr, treeErr)
+		}
+	}
 }

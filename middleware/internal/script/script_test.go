@@ -252,6 +252,7 @@ func FuzzAScriptGivesJSONOrAnError(f *testing.F) {
 	f.Add(`r = {k: sorted(v) for k, v in r.items()}`, `{"a":[2,1e3]}`)
 	f.Add(`r["x"] = d(r["a"]).add(1, "day").format("%F").split("-")[::-1]`, `{"a":0}`)
 	f.Fuzz(func(t *testing.T, lines, payload string) {
+		// msg.text may be any text, as TestFieldsKeepTheirSpellingAndOrder pins.
 		if strings.Contains(lines, "text") {
 			return
 		}

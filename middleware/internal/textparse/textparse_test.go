@@ -132,6 +132,7 @@ func FuzzWhatLoggersWriteComesBack(f *testing.F) {
 		slog.New(slog.NewTextHandler(&line, nil)).Info(value, "last", value)
 		comesBack(&Logfmt{}, strings.TrimSuffix(line.String(), "\n"), "msg", "last")
 
+		// TestAccessLogs pins that a dash is null, and that control characters and other bytes keep their escapes.
 		if value == "-" || strings.ContainsFunc(value, unicode.IsControl) {
 			return
 		}
