@@ -23,7 +23,7 @@ func compilePartial(text []byte, options Options) *Schema {
 }
 
 // AppendPartial converts each field of a valid object by itself, and leaves out those that don't match. It is for
-// a delete that has only its key.
+// a delete that has only its key. A null stays, since a filter would take a missing field for one that the table lacks.
 func (s *Schema) AppendPartial(dst, src []byte) []byte {
 	partial, start := s.partial(), len(dst)
 	if partial == nil {
@@ -32,8 +32,14 @@ func (s *Schema) AppendPartial(dst, src []byte) []byte {
 
 	converter := partial.NewConverter()
 	for members, _ := jsontext.NewMembers(src); members.Next(); {
-		field, err := converter.Append(nil, slices.Concat([]byte(`{"`), members.Name, []byte(`":`), members.Value, []byte("}")))
-		if err == nil && len(field) > len("{}") {
+		field := slices.Concat([]byte(`{"`), members.Name, []byte(`":`), members.Value, []byte("}"))
+		if converted, err := converter.Append(nil, field); err == nil {
+			field = converted
+		} else if string(members.Value) != "null" {
+			continue
+		}
+
+		if len(field) > len("{}") {
 			dst = append(append(dst, ','), field[1:len(field)-1]...)
 		}
 	}
