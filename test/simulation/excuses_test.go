@@ -179,7 +179,7 @@ func excusedHistories() map[string]excusedHistory {
 // Seeds vary the batches and the answers of services, so some flaws need a few of them.
 func TestWhatTheOracleExcuses(t *testing.T) {
 	t.Parallel()
-	const seeds = 100
+	const seeds = 500 // the rarest flaw shows in one of about 18 runs
 	for name, history := range excusedHistories() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
