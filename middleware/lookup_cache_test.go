@@ -24,6 +24,8 @@ type cachedService struct {
 	t       *testing.T
 	workers [2]connectors.Middleware
 	asked   []string
+	// meanwhile runs once, before the next answer.
+	meanwhile func()
 }
 
 func newCachedService(t *testing.T, cache string) *cachedService {
@@ -50,6 +52,11 @@ func newCachedService(t *testing.T, cache string) *cachedService {
 }
 
 func (c *cachedService) answer(b, replies *message.Batch) error {
+	if run := c.meanwhile; run != nil {
+		c.meanwhile = nil
+		run()
+	}
+
 	var refused connectors.RowsError
 	for i := range b.Len() {
 		id := gjson.GetBytes(b.Payload(i), "id").Str
@@ -118,6 +125,16 @@ func TestACacheKeepsAnswersForTheirTime(t *testing.T) {
 
 		time.Sleep(50 * time.Second)
 		c.want("a a", "a")
+	})
+}
+
+func TestWorkersThatMissOneKeyTogetherBothAsk(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCachedService(t, "ttl: 1m")
+		c.meanwhile = func() { c.want("a", "a") }
+		c.want("a", "a a")
+		c.want("a", "")
 	})
 }
 

@@ -118,6 +118,8 @@ func randomTable(random *rand.Rand, depth int) amqp091.Table {
 	return table
 }
 
+// randomMessage has only what a copy keeps. TestHeadersForTheServerAreDroppedAndCounted, TestAUserIDIsKeptIfTheServerAllowsIt
+// and TestReservedMetadataOfASenderIsLeftOut pin the rest.
 func randomMessage(random *rand.Rand) amqp091.Publishing {
 	m := amqp091.Publishing{
 		Body: randomBytes(random), Headers: randomTable(random, 2),

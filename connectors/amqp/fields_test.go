@@ -1,11 +1,17 @@
 package amqp
 
 import (
+	"log/slog"
+	"maps"
 	"math"
 	"testing"
 	"time"
 
 	"github.com/rabbitmq/amqp091-go"
+
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/destination"
+	"github.com/mqbridge/mqb/connectors/faithful"
 )
 
 func TestHeadersAsText(t *testing.T) {
@@ -18,6 +24,17 @@ func TestHeadersAsText(t *testing.T) {
 	} {
 		if got := headerText(value); got != want {
 			t.Errorf("%#v is %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestHeadersForTheServerAreDroppedAndCounted(t *testing.T) {
+	for _, name := range []string{"CC", "BCC", "x-delivery-count", "x-acquired-count", "x-death"} {
+		claim := connectors.Claim{Dropped: new(connectors.DroppedFields), Log: slog.New(slog.DiscardHandler)}
+		e, sent := &encoder{isFaithful: true, losses: faithful.NewLosses(claim)}, amqp091.Publishing{}
+		e.setMetadata(&sent, destination.Pair{Name: []byte(name), Value: []byte("text")}, nil)
+		if dropped := claim.Dropped.Counts(); len(sent.Headers) > 0 || !maps.Equal(dropped, map[string]int64{name: 1}) {
+			t.Errorf("%s: sent %v, and dropped %v", name, sent.Headers, dropped)
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 )
 
 // randomMessage returns message n. SQS has no null or empty values and no repeated names, but values repeat.
+// TestAnAttributeWithANameOfMqbIsCounted and TestAReusedDeduplicationIDLosesNoMessage pin what it leaves out.
 func randomMessage(random *rand.Rand, n int, isFIFO bool) *sqs.SendMessageInput {
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	m := &sqs.SendMessageInput{

@@ -367,3 +367,15 @@ func TestAFullBatchTakesNoFurtherMessage(t *testing.T) {
 		t.Errorf("took %d messages for a batch of %d, want 2 and 2", queue.next, batch.Len())
 	}
 }
+
+// These entries never reach an output, so not even a faithful copy keeps or counts them.
+func TestReservedMetadataOfASenderIsLeftOut(t *testing.T) {
+	t.Parallel()
+	for _, pair := range []delivery.Pair{{Name: route.SourcePrefix + "own", Value: "x"}, {Name: route.MessageIDKey}} {
+		batch := message.NewBatch()
+		(&delivery.Message[tag]{Metadata: []delivery.Pair{pair, {Name: "empty"}}}).AddTo(batch, 0)
+		if _, isKept := batch.Meta(0, "empty"); !isKept || batch.MetaLen(0) != 1 {
+			t.Errorf("%+v: the message has %d entries", pair, batch.MetaLen(0))
+		}
+	}
+}

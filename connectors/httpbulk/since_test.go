@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -111,6 +112,7 @@ func TestAMarkBelongsToItsField(t *testing.T) {
 }
 
 // changingList is an API whose records are sorted by id, and that compares their times with >.
+// It shows each change at once and deletes nothing. TestRecordsThatSinceMisses pins other APIs.
 type changingList struct {
 	mu      sync.Mutex
 	now     int64
@@ -157,6 +159,7 @@ func (l *changingList) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // Records change between any two requests, often in the same second. Requests fail, and runs stop after any record.
+// Records may repeat. TestAPassWhoseCursorHasExpiredBeginsAgainOnce and TestAnOffsetIsNotUsedWithAnotherQuery pin repeats.
 func TestNoChangeIsMissedWhateverInterruptsAPass(t *testing.T) {
 	t.Parallel()
 
@@ -212,6 +215,43 @@ func TestNoChangeIsMissedWhateverInterruptsAPass(t *testing.T) {
 			if !maps.Equal(versions, want) {
 				t.Errorf("%s, seed %d: got the versions %v, want %v", paging, seed, versions, want)
 			}
+		}
+	}
+}
+
+// A record is an id and a time. In each case, the record 2 never arrives, and no run fails.
+func TestRecordsThatSinceMisses(t *testing.T) {
+	t.Parallel()
+
+	// An API has its list for each request. The last one stays.
+	for name, c := range map[string]struct {
+		since string
+		lists []string
+		want  string
+	}{
+		"shown later than the overlap": {"time: /1", []string{"[[1,1700000050]]", "[[1,1700000050]]", "[[1,1700000050],[2,1700000049]]"}, "[1,1700000050]"},
+		"an id after a greater one":    {"id: /0", []string{"[[3,0]]", "[[3,0]]", "[[2,0],[3,0]]"}, "[3,0]"},
+		"sorted by the time of change": {"time: /1", []string{"[[1,1700000010],[2,1700000020],[3,1700000030]]", "[[2,1700000020],[3,1700000030],[1,1700000040]]"}, "[1,1700000010] [3,1700000030] [1,1700000040]"},
+		"a deletion shifts the pages":  {"time: /1", []string{"[[1,1700000010],[2,1700000020],[3,1700000030]]", "[[2,1700000020],[3,1700000030]]"}, "[1,1700000010] [3,1700000030]"},
+	} {
+		var requests atomic.Int64
+		address := serveAPI(t, func(w http.ResponseWriter, r *http.Request) {
+			var list [][2]int
+			_ = json.Unmarshal([]byte(c.lists[min(int(requests.Add(1)), len(c.lists))-1]), &list)
+
+			since, _ := strconv.Atoi(r.FormValue("s"))
+			offset, _ := strconv.Atoi(r.FormValue("o"))
+			field := map[string]int{"id: /0": 0, "time: /1": 1}[c.since]
+			list = slices.DeleteFunc(list, func(record [2]int) bool { return record[field] <= since })
+			_ = json.NewEncoder(w).Encode(list[min(offset, len(list)):min(offset+1, len(list))])
+		})
+		config := fmt.Sprintf(`url: %s, read: {path: "/l?s={since}&o={cursor}", since: {%s}}`, address, c.since)
+
+		first := readAll(t.Context(), t, config, message.Position{})
+		second := readAll(t.Context(), t, config, first.end)
+
+		if got, err := strings.Join(slices.Concat(first.records, second.records), " "), cmp.Or(first.err, second.err); got != c.want || err != nil {
+			t.Errorf("%s: got %s, %v", name, got, err)
 		}
 	}
 }

@@ -21,6 +21,8 @@ import (
 
 func pick[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
 
+// randomMessage has only what a copy keeps. TestAFaithfulCopyKeepsChangesAndCountsLosses, TestSymbolsThatBecomeStringsAreCounted,
+// TestAFooterIsCountedAndAnEndlessTTLIsNone and TestReservedMetadataOfASenderIsLeftOut pin the rest.
 func randomMessage(random *rand.Rand) *amqp.Message {
 	text := func() *string { return pick(random, nil, new("a"), new("b/c")) }
 	id := func() any {
@@ -79,7 +81,7 @@ func copyFaithfully(t *testing.T, from, to *queue, n int, edit func(*message.Bat
 	return p.Claim.Dropped.Counts()
 }
 
-// fieldsOf returns all that a reader sees of a message, except its address.
+// fieldsOf returns all that a reader sees of a message, except its address, which TestOnlyNamesThatIBMMQAcceptsBecomeProperties pins.
 func fieldsOf(m *amqp.Message) []any {
 	properties := *m.Properties
 	properties.To = nil

@@ -2,18 +2,23 @@ package kafka
 
 import (
 	"fmt"
+	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/mqbridge/mqb/connectors"
+	"github.com/mqbridge/mqb/connectors/faithful"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/route"
 )
 
 func faithfully(_ *Config, spec *route.Spec) { spec.FaithfulCopy = true }
 
+// randomRecords has only what a copy keeps. TestTimesAndHeadersThatACopyLosesAreCounted pins the rest.
 func randomRecords(topic string, partitions int32, n int) (records []*kgo.Record) {
 	random := rand.New(rand.NewPCG(26, 1))
 	value := func() []byte {
@@ -53,5 +58,34 @@ func TestPropertiesAllocateNothing(t *testing.T) {
 	})
 	if allocations > 0 || w.records[99].Partition != 1 {
 		t.Errorf("%v allocations, partition %d", allocations, w.records[99].Partition)
+	}
+}
+
+func TestTimesAndHeadersThatACopyLosesAreCounted(t *testing.T) {
+	// The client multiplies the milliseconds of a record in this way.
+	timeOf := func(millis int64) time.Time { return time.Unix(0, millis*int64(time.Millisecond)) }
+
+	for _, c := range []struct {
+		millis       int64
+		header, lost string
+	}{
+		{maxTimestamp, "a", ""},
+		{maxTimestamp + 1, "a", "timestamp"},
+		{1_799_218_212_383_000, "a", "timestamp"},
+		{1, metaTombstone, metaTombstone},
+		{1, metaSource + "topic", metaSource + "topic"},
+	} {
+		claim := connectors.Claim{Dropped: new(connectors.DroppedFields), Log: slog.New(slog.DiscardHandler)}
+		r, batch := &reader{losses: faithful.NewLosses(claim)}, message.NewBatch()
+		batch.Append(nil, 0, 1)
+		r.appendProperties(batch, &kgo.Record{Timestamp: timeOf(c.millis), Headers: []kgo.RecordHeader{{Key: c.header}}})
+
+		want := map[string]int64{c.lost: 1}
+		delete(want, "")
+
+		millis, hasTime := faithful.Number(batch, 0, faithful.Timestamp)
+		if got := claim.Dropped.Counts(); !maps.Equal(got, want) || hasTime == (c.lost == "timestamp") || hasTime && millis != c.millis {
+			t.Errorf("%+v: got the time %d, and dropped %v", c, millis, got)
+		}
 	}
 }

@@ -158,3 +158,18 @@ func TestPositionsCoverTheGapsOfCompaction(t *testing.T) {
 		t.Fatalf("behind the gap: %q at %d", g.values[0], g.offsets[0])
 	}
 }
+
+//tier:soak
+func TestAFirstRunIsSilentAboutRecordsThatWereDeletedBefore(t *testing.T) {
+	t.Parallel()
+	m := newSteppedCopy(t)
+	m.broker.ProduceN(t, m.from, 0, 0, 5)
+	m.broker.DeleteRecords(t, m.from, 0, 3)
+
+	m.start()
+	m.copy(2)
+	m.wantWarnings()
+	if got := values(consume(t, m.broker, m.to)); len(got) != 2 {
+		t.Errorf("copied %q", got)
+	}
+}

@@ -358,3 +358,21 @@ func TestTTLAndCappedCollections(t *testing.T) {
 		t.Errorf("%+v, %v", list, err)
 	}
 }
+
+//tier:soak
+func TestADocumentHasTheTimeOfItsWrite(t *testing.T) {
+	t.Parallel()
+	writer, stored := openPlain(t, "format: json")
+	batch, began := batchOf("{}"), time.Now().Truncate(time.Millisecond)
+	batch.SetTime(1000)
+	if err := writer.Write(t.Context(), batch, 0, 1); err != nil {
+		t.Fatal(err)
+	}
+
+	var document struct {
+		Created time.Time `bson:"created_at"`
+	}
+	if err := bson.UnmarshalExtJSON([]byte(stored()[0]), false, &document); err != nil || document.Created.Before(began) || document.Created.After(time.Now()) {
+		t.Errorf("a write after %v has the time %v: %v", began, document.Created, err)
+	}
+}

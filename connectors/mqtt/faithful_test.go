@@ -49,6 +49,8 @@ func copyMessages(t *testing.T, p *runs.Partition, input connectors.Reader, sink
 
 func pick[T any](random *rand.Rand, values ...T) T { return values[random.IntN(len(values))] }
 
+// randomMessage has only what a copy keeps. TestPropertiesThatDoNotFitAreCounted pins a binary payload that is marked as text,
+// and TestReservedMetadataOfASenderIsLeftOut an empty id and the names of mqb.
 func randomMessage(random *rand.Rand) *paho.Publish {
 	m := &paho.Publish{
 		Topic: pick(random, "a", "a/b", "ä b", "a//"), QoS: pick[byte](random, 0, 1, 2), Retain: pick(random, false, true),

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"testing"
 
@@ -42,11 +43,56 @@ func FuzzPublishedPacketsReadBack(f *testing.F) {
 		}
 
 		got := (&consumer{client: &client{config: config}}).newMessage(packet.Content.(*v5.Publish))
+		// TestWhatBecomesOfOddMetadata pins the other entries.
 		isCarried := value != "" && name != route.MessageIDKey && claim.Dropped.Counts() == nil && !bytes.HasPrefix([]byte(name), []byte(route.SourcePrefix))
 		if !bytes.Equal(got.Payload, payload) || isCarried && got.Metadata[0] != (delivery.Pair{Name: name, Value: value}) {
 			t.Errorf("%q with %q", got.Payload, got.Metadata)
 		}
 	})
+}
+
+func TestWhatBecomesOfOddMetadata(t *testing.T) {
+	const id, binaryID = route.MessageIDKey, "0123456789abcde\xff"
+	const hexID = "303132333435363738396162636465ff"
+
+	// A result is the metadata that arrives, and what is counted as dropped.
+	for _, c := range []struct{ name, value, plain, faithful string }{
+		{"a", "", "[{a }] map[]", "[{a }] map[]"},
+		{"a", "\xff", "[] map[a:1]", "[] map[a:1]"},
+		{correlationKey, "", "[] map[]", "[{correlation_id }] map[]"},
+		{replyKey, "", "[] map[reply_to:1]", "[{reply_to }] map[]"},
+		{replyKey, "#", "[] map[reply_to:1]", "[{reply_to #}] map[]"},
+		{route.SourcePrefix + "a", "b", "[] map[]", "[] map[]"},
+		{id, "order-1", "[{" + id + " order-1}] map[]", "[{" + id + " order-1}] map[]"},
+		{id, binaryID, "[{" + id + " " + hexID + "}] map[]", "[{" + id + " " + hexID + "}] map[]"},
+	} {
+		for isFaithful, want := range map[bool]string{false: c.plain, true: c.faithful} {
+			batch, config := message.NewBatch(), &Config{Topic: "t"}
+			batch.Append(nil, 0, 1)
+			batch.AddText(c.name, c.value)
+
+			topic, _ := config.compileTopic("")
+			claim := connectors.Claim{Spec: &route.Spec{FaithfulCopy: isFaithful}, Dropped: new(connectors.DroppedFields), Log: slog.New(slog.DiscardHandler)}
+			e := (&sink{client: client{config: config}, topic: topic}).newEncoder(claim)
+			if err := e.load(batch, 0); err != nil {
+				t.Fatal(err)
+			}
+
+			packet, err := v5.ReadPacket(bytes.NewReader(e.appendPacket(nil, 7)))
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			arrived := metadataOf(packet.Content.(*v5.Publish).Properties, isFaithful)
+			if !isFaithful && c.name != id { // the output has added an id
+				arrived = arrived[:len(arrived)-1]
+			}
+
+			if got := fmt.Sprint(arrived, claim.Dropped.Counts()); got != want {
+				t.Errorf("%s=%q, faithful %t: got %s, want %s", c.name, c.value, isFaithful, got, want)
+			}
+		}
+	}
 }
 
 func FuzzPacketsOfAVersion3Broker(f *testing.F) {

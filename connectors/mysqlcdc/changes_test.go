@@ -453,3 +453,41 @@ func TestContinuesOnTheServerThatTakesOver(t *testing.T) {
 		})
 	}
 }
+
+//tier:soak
+func TestAChangeHasTheGTIDOfItsTransaction(t *testing.T) {
+	onBoth(t, func(t *testing.T, server server) {
+		db := newDatabase(t, server, "CREATE TABLE t (n int PRIMARY KEY)")
+		reader := mustOpen(t, db.newSource(t, ""), message.Position{})
+
+		var isItsGTID func(gtid string) bool
+		if _, isMariaDB := server.(*harness.MariaDBServer); isMariaDB {
+			db.exec(t, "INSERT INTO t VALUES (1)")
+			isItsGTID = func(gtid string) bool { return gtid == harness.MariaDBValue[string](t, db.conn, "SELECT @@last_gtid") }
+		} else {
+			before := harness.MariaDBValue[string](t, db.conn, "SELECT @@gtid_executed")
+			db.exec(t, "INSERT INTO t VALUES (1)")
+			isItsGTID = func(gtid string) bool {
+				return gtid != "" && harness.MariaDBValue[bool](t, db.conn, "SELECT gtid_subset(?, gtid_subtract(@@gtid_executed, ?))", gtid, before)
+			}
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+
+		batch, err := reader.Read(ctx)
+		for err == nil && batch.Len() == 0 {
+			batch.Release()
+			batch, err = reader.Read(ctx)
+		}
+
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer batch.Release()
+
+		if got, _ := batch.Meta(0, "mysql.gtid"); !isItsGTID(string(got)) {
+			t.Errorf("got %q", got)
+		}
+	})
+}

@@ -53,6 +53,8 @@ func wantLosses(p *runs.Partition, want map[string]int64) {
 }
 
 // randomMessages have null, empty, binary and repeated values.
+// TestAFaithfulCopyCountsWhatItCannotKeep, TestACopiedIDNeverCostsAMessage and TestReservedMetadataOfASenderIsLeftOut pin
+// what they leave out: instructions to the server, repeated ids, and the names of mqb.
 func randomMessages(prefix string, count int) (out []*natsgo.Msg) {
 	random := rand.New(rand.NewPCG(26, 1))
 	binary := func() []byte {
@@ -136,7 +138,7 @@ func TestAFaithfulCopyOfCoreMessagesKeepsTheirReplySubjects(t *testing.T) {
 	messages := randomMessages(name, 50)
 	for n, msg := range messages {
 		msg.Reply = []string{"", "answers", natsgo.NewInbox()}[n%3]
-		msg.Header.Del(jetstream.MsgTTLHeader)
+		msg.Header.Del(jetstream.MsgTTLHeader) // see TestACoreCopyDropsAndCountsTheTTL
 		if err := conn.PublishMsg(msg); err != nil {
 			t.Fatal(err)
 		}

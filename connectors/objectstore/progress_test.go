@@ -123,6 +123,8 @@ func liveHeap() int64 {
 
 // Parts arrive in bursts, also during a listing, and other objects arrive late or are deleted. Runs end
 // anywhere, and go back to an earlier position.
+// TestLateObjectsAreNeverSkippedSilently pins many late or deleted objects, TestInputOnAServer those that are replaced or
+// deleted before their turn, and TestAWaitForYoungObjectsIsExplainedOnce the warning that is allowed.
 func TestEachObjectIsReadOnce(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2) {

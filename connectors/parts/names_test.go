@@ -28,3 +28,11 @@ func TestPartNames(t *testing.T) {
 		t.Error(n)
 	}
 }
+
+// Hazard: after an upgrade, a replay gives the parts of a set other names.
+func TestTheMarksOfSetsNeverChange(t *testing.T) {
+	t.Parallel()
+	if got := setMark("digest", "day=1", 0) + " " + setMark("digest", "day=1", 2); got != "s4c7612de9aa4b147. s4c7612de9aa4b147_000002." {
+		t.Error(got)
+	}
+}

@@ -360,3 +360,37 @@ func TestChangesHaveTheKeyAndTheNameThatTheirTableHad(t *testing.T) {
 		wantChanges(t, reader, step.want)
 	}
 }
+
+//tier:soak
+func TestAChangeHasTheLSNOfItsCommit(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, "CREATE TABLE t (n int PRIMARY KEY)")
+	reader := mustOpen(t, db.newSource(t, ""), message.Position{})
+
+	const now = "pg_current_wal_insert_lsn()::text"
+	beforeCommit := harness.PostgresValue[string](t, db.url, "WITH added AS (INSERT INTO t VALUES (1), (2) RETURNING n) SELECT "+now+" FROM added HAVING count(*) = 2")
+	afterCommit := harness.PostgresValue[string](t, db.url, "SELECT "+now)
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	var places []string
+	for len(places) < 2 {
+		batch, err := reader.Read(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for i := range batch.Len() {
+			place, _ := batch.Meta(i, "postgres.lsn")
+			places = append(places, string(place))
+		}
+
+		batch.Release()
+	}
+
+	const isBetween = "SELECT $1::text::pg_lsn::text = $1 AND $1::text::pg_lsn >= $2::text::pg_lsn AND $1::text::pg_lsn < $3::text::pg_lsn"
+	if places[0] != places[1] || !harness.PostgresValue[bool](t, db.url, isBetween, places[0], beforeCommit, afterCommit) {
+		t.Errorf("a commit between %s and %s has the places %q", beforeCommit, afterCommit, places)
+	}
+}

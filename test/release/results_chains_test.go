@@ -181,6 +181,7 @@ func runChains(t *testing.T, mqbctl, dir string) chainResults {
 	}
 
 	// It varies how far a route has read ahead when it stops.
+	// TestAGrowingBatchStopsAtABadRecordAndCountsEachMessageOnce pins the counter.
 	results.counters["read"] -= results.counters["returned"]
 	delete(results.counters, "returned")
 

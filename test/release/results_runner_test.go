@@ -219,6 +219,8 @@ func (r *trial) filesText(files fixture) (text string) {
 
 // masks replace what differs between two runs of one program. TestIDsOfFormat1NeverChange, TestVersionsRiseWithEachChange and
 // TestALetterHasTheMillisecondsOfItsRefusal pin the ids of messages, the versions and the times of letters.
+// TestRepeatKeysNeverChange, TestAChangeHasTheLSNOfItsCommit, TestAChangeHasTheGTIDOfItsTransaction, TestAnEventKeepsTheTimeOfItsCommit,
+// TestTheMarksOfSetsNeverChange, TestObjectsOfADayShareAPrefix and TestADocumentHasTheTimeOfItsWrite pin the other ids, places and times.
 var masks = []struct {
 	pattern *regexp.Regexp
 	with    string

@@ -20,9 +20,11 @@ import (
 )
 
 // letterTime matches when a dead letter was written.
+// TestALetterHasTheMillisecondsOfItsRefusal pins it.
 var letterTime = regexp.MustCompile(`(timestamp_ms":")\d+`)
 
 // letterEntry matches the step that refused a dead letter. Letters of the first release don't name it.
+// TestASharedTableKeepsTheLetterOfEachSwitch pins it.
 var letterEntry = regexp.MustCompile(`,"mqb\.dlq\.entry":"[^"]+"`)
 
 // results returns the files whose names begin with out, and the outputs in servers.

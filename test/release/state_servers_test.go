@@ -247,6 +247,7 @@ func (s mongoServer) restore(t *testing.T, dump []byte, relocate func([]byte) []
 }
 
 func (s mongoServer) results(t *testing.T) fixture {
+	// TestADocumentHasTheTimeOfItsWrite pins the field.
 	withoutTime := options.Find().SetSort(bson.D{{Key: "_id", Value: 1}}).SetProjection(bson.D{{Key: "created_at", Value: 0}})
 	return fixture{"orders": toJSON(t, s.documents(t, "orders", withoutTime))}
 }

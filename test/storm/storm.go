@@ -168,6 +168,7 @@ func openMiddlewares(ctx context.Context, claim connectors.Claim) ([][]connector
 
 // Run fails the test if a message is missing although the route promises more than at-most-once, or
 // repeated although it isn't at-least-once.
+// TestAFailedRunLeavesItsMessagesToTheNextOne pins the repeats, and TestRoutesAreAtMostOnce the routes that may lose.
 func Run(t *testing.T, s Storm) {
 	t.Helper()
 	newTrial(t, s, "message").run()
@@ -331,6 +332,7 @@ func (r *trial) collect() {
 
 // awaitConsumer sends probes until one arrives. Some systems keep messages only for consumers that have
 // been there before, and Mosquitto forgets shared subscriptions when it restarts.
+// TestABrokerThatForgotTheSessionIsReported pins the warning of a consumer that a broker has forgotten.
 func (r *trial) awaitConsumer() {
 	earlier := r.probes
 	harness.Eventually(r.t, r.patience, func() error {

@@ -144,6 +144,10 @@ func TestAQuickCheckSeesTheEnds(t *testing.T) {
 		{"a b", "x a b", "extra >0"},
 		{"a b", "a@old b", "changed 0>0"},
 		{"a b", "", "behind 0"},
+		{"a b c", "a c", ""},
+		{"a b c", "a x c", ""},
+		{"a b c", "a b b c", ""},
+		{"a b", "a b x", ""},
 		{long + "z", long, "behind 20000"},
 	} {
 		source, target := logOf(c[0]), logOf(c[1])
@@ -211,6 +215,7 @@ func (l *testLog) compact(upTo int64) {
 }
 
 // Hazard: records flow and both sides compact while they are read, so no moment has equal sides.
+// The lost record has no successor, and there are no tombstones. TestTheFirstDifferenceIsNamed pins the other cases.
 func TestABusyCompactedTopicGivesNoFalseAlarm(t *testing.T) {
 	for seed := range uint64(200) {
 		synctest.Test(t, func(t *testing.T) {

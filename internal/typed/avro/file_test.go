@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/typed"
+	"github.com/mqbridge/mqb/internal/typed/codectest"
 	"github.com/mqbridge/mqb/internal/typed/tabular"
 	"github.com/mqbridge/mqb/message"
 )
@@ -222,5 +223,34 @@ func TestBackendKeepsNamesAndValues(t *testing.T) {
 		if !strings.Contains(log.String(), name) || !strings.Contains(file.String(), `"name":"`+name) {
 			t.Errorf("%s is not in the file and in the log: %s", name, &log)
 		}
+	}
+}
+
+func TestADerivedFileHasJSONForUnionsAndRecursion(t *testing.T) {
+	backend, _ := NewBackend("none", nil)
+	encoder, err := tabular.NewEncoder(backend, tabular.Settings{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	const payload = `{"optional":1,"union":"a","next":{"optional":null,"union":2,"next":null}}`
+	table := mustParse(t, recordOf("R", `optional ["null","int"]`, `union ["int","string"]`, `next ["null","R"]`)).Table()
+
+	var file bytes.Buffer
+	if _, err := encoder.Append(encoder.AddFile(&file), batchOf(table, payload), 0, 1); errors.Join(err, encoder.EndFiles()) != nil {
+		t.Fatal(err)
+	}
+
+	header, err := ReadHeader(bytes.NewReader(file.Bytes()), int64(file.Len()))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if got := codectest.Describe(header.Schema.Table().Columns); got != "optional integer(32,0)?, union json?, next json?" {
+		t.Errorf("the columns are %s", got)
+	}
+
+	if got, _, err := readFile(file.Bytes(), typed.Place{}, Options{}); !slices.Equal(got, []string{payload}) {
+		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -111,3 +111,13 @@ func TestMistakesInSchemasAreNamed(t *testing.T) {
 		wantError(t, err, want)
 	}
 }
+
+func TestHalfASurrogatePairIsHashedAsTheReplacementCharacter(t *testing.T) {
+	fingerprint := func(namespace string) uint64 {
+		return mustParse(t, `{"type":"fixed","name":"F","size":1,"namespace":"`+namespace+`"}`).Fingerprint()
+	}
+
+	if got := fingerprint(`\ud800`); got != fingerprint(`\ufffd`) || got == fingerprint("?") {
+		t.Errorf("the fingerprint is %x", got)
+	}
+}

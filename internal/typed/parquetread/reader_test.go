@@ -66,6 +66,8 @@ func oldForms() []example {
 		{"TIMESTAMP_MILLIS", value(long.as(deprecated.TimestampMillis), int32s(-1, -1)), `{"v":"1969-12-31T23:59:59.999Z"}`},
 		{"TIMESTAMP_MICROS", value(long.as(deprecated.TimestampMicros), int32s(1, 0)), `{"v":"1970-01-01T00:00:00.000001Z"}`},
 		{"last date", value(number.as(deprecated.Date), int32s(huge)), `{"v":"5881580-07-11"}`},
+		{"first date", value(number.as(deprecated.Date), int32s(-huge-1)), `{"v":"5877642-06-23 BC"}`},
+		{"first timestamp", value(long.as(deprecated.TimestampMicros), int32s(0, -huge-1)), `{"v":"290309-12-21T19:59:05.224192Z BC"}`},
 		{"our own infinity", value(number.as(deprecated.Date), int32s(huge)).withFooter(fields{6: "mqb version 1"}), `{"v":"infinity"}`},
 		{"our own last nanosecond", value(long.with(fields{10: fields{8: fields{2: fields{3: fields{}}}}}), int32s(-1, huge)).withFooter(fields{6: "mqb version 1"}),
 			`{"v":"2262-04-11T23:47:16.854775807"}`},

@@ -114,6 +114,7 @@ func TestDecodingFollowsTheRulesOfTheFormat(t *testing.T) {
 		{`oneof o { M m = 1; int32 a = 2; }`, "\x0a\x02\x10\x01\x10\x05\x0a\x00", `{"m":{"m":null,"a":null},"a":null}`},
 		{`map<int32, int32> a = 1;`, "\x0a\x04\x08\x02\x10\x01\x0a\x00\x0a\x04\x10\x07\x08\x02", `{"a":{"0":0,"2":7}}`},
 		{`confluent.type.Decimal a = 1;`, delimited(1, "\x0a\x01\x05\x18"+minusOne), `{"a":"50"}`},
+		{`required E a = 1;`, "\x08\x4d", `{"a":"77"}`},
 
 		{`int32 a = 1;`, "\x08\x80\x80\x80\x80\x10", "field a: the number has more bits"},
 		{`int32 a = 1;`, "\x0a\x00", "field a: the data has another type"},

@@ -98,6 +98,7 @@ func TestRoutesDoWhatTheyDoInMQBridge(t *testing.T) {
 
 // decodedLines decodes JSON lines, because the order of fields may differ. Other lines
 // are compared as text.
+// TestTransformMapping pins the order and the digits that this hides.
 func decodedLines(text string) []any {
 	var values []any
 	for line := range strings.Lines(text) {

@@ -111,6 +111,7 @@ func TestAQueueBehindHTTPGivesEachRecordToOneClient(t *testing.T) {
 	}
 
 	// A record that was on its way to a client when the process died is lost with the answer.
+	// TestTheNextRunResumesAfterTheLastCommittedRecord pins which records the next run gives out.
 	if lost := records - len(pulled); lost > interrupted {
 		t.Errorf("%d records are lost, and %d clients were interrupted", lost, interrupted)
 	}

@@ -93,6 +93,7 @@ func (p *loggingProgram) rename(t *testing.T) {
 
 // copyAndEmpty rotates like logrotate with copytruncate. Lines that are written between the copy
 // and the truncation are lost before anybody can read them, so this program waits.
+// TestLinesThatALogSkipsInSilence pins that loss.
 func (p *loggingProgram) copyAndEmpty(t *testing.T) {
 	t.Helper()
 	p.shift(t)

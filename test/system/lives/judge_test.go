@@ -18,6 +18,7 @@ import (
 const routeHeader = "mirrored-by"
 
 // content has all that a copy must keep of a record.
+// TestTheOriginReplacesThatOfAnEarlierHopWithoutAllocating and TestAFaithfulCopyRefusesWhatTheTopicRefuses pin the two kinds of headers that it leaves out.
 func content(r *kgo.Record) string {
 	text := fmt.Sprintf("%d %s=%s", r.Timestamp.UnixMilli(), quote(r.Key), quote(r.Value))
 	for _, header := range r.Headers {

@@ -94,6 +94,7 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 		l.alter(l.target, name, settings{"cleanup.policy": pair.target.settings["cleanup.policy"]})
 
 		// The first record that the target lacks is as good an answer as the first that it should have.
+		// TestTheFirstDifferenceIsNamed pins the choice.
 		p.kinds = []string{"missing"}
 		for _, r := range logs.source.records {
 			if first >= 0 && r.Offset <= source[first].Offset {
@@ -105,6 +106,7 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 	}
 
 	// A topic that is written again has no holes, so only those of the source can show that records were compacted.
+	// TestTheFirstDifferenceIsNamed pins a target that lacks a replaced record and has no hole.
 	for n := range pair.source.partitions {
 		if other := pair.partition(n); other.target.isCompacted() && !other.source.isCompacted() {
 			return p, false
@@ -121,6 +123,7 @@ func (l *life) plantAmongCopies(p plant, name string, pair topicPair, logs logPa
 	hasTwins := countSame(source, source[i]) > 1 || countSame(source, source[i+1]) > 1
 	if p.kinds = kinds; logs.isCompacted() || hasTwins || i == 0 && logs.source.start+logs.target.start > 0 {
 		// An earlier record of the key, a twin, or a record that one side has deleted can make a difference look like another.
+		// TestTheFirstDifferenceIsNamed pins the kind and the place for each of the three.
 		p.kinds = recordKinds
 	}
 
@@ -210,6 +213,7 @@ func (l *life) rewrite(name string, view topicView) {
 }
 
 // checkPlant checks the kind and the place of a difference. checkTopic has checked that verify names one.
+// With --quick, it must name only topics and settings. TestAQuickCheckSeesTheEnds pins which records that sees and misses.
 func (l *life) checkPlant(p plant, pair topicPair, answer report) {
 	if p.kinds == nil {
 		if !pair.hasSamePartitions() || len(pair.weakerSettings()) > 0 {
@@ -229,7 +233,7 @@ func (l *life) checkPlant(p plant, pair topicPair, answer report) {
 	}
 
 	l.counts.add("planted: " + p.kind)
-	// After a difference at the start, verify may name a second one.
+	// After a difference at the start, verify may name a second one, as TestTheFirstDifferenceIsNamed pins.
 	found := answer.inPartition(p.topic, p.partition)
 	for _, d := range found[:min(1, len(found))] {
 		isInSource := d.SourceOffset != nil && slices.Contains(p.sourceOffsets, *d.SourceOffset)

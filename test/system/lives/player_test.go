@@ -306,6 +306,7 @@ func (l *life) fill(topic *topic, chosen settings) {
 }
 
 // noteDeletion notes a loss if records go that the route hasn't read. It can't know of a topic that it has never seen.
+// TestAFirstRunIsSilentAboutRecordsThatWereDeletedBefore pins that.
 func (l *life) noteDeletion(topic *topic, isDeleted func(*kgo.Record) bool) {
 	for n, unread := range topic.unread {
 		if topic.isKnown && slices.ContainsFunc(unread, isDeleted) && !l.route.hasStopped(topic.partitionID(n)) {

@@ -45,6 +45,7 @@ func (l *life) drawRecords(partition int, needsKeys bool) (records []*kgo.Record
 		case 4, 5:
 			r.Headers = []kgo.RecordHeader{{Key: "trace", Value: r.Value}, {Key: "null"}, {Key: "trace", Value: []byte{}}, {Key: "binary", Value: []byte{0, 255}}}
 		case 6:
+			// TestAFaithfulCopyRefusesWhatTheTopicRefuses pins a time that is more than an hour ahead.
 			r.Timestamp = r.Timestamp.Add(pick(l.dice, -48*time.Hour, -10*time.Minute, 20*time.Minute))
 		case 7:
 			for range 1 + l.IntN(3) {

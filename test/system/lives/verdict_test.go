@@ -72,6 +72,7 @@ func (l *life) checkWarnings() {
 			l.counts.add("loss: the target has deleted what the source keeps")
 		}
 
+		// If the target has deleted records, a warning about a setting is enough. TestEachChangeThatLosesRecordsIsNamedOnce pins those.
 		if flaws != "" {
 			l.demandWarning(topic, flaws, func() bool {
 				return l.recordWarnings(0, topic) != "" || hasDeleted && l.route.warnings(0, topic.name) != ""
@@ -152,6 +153,7 @@ func (l *life) checkTopic(name string, pair topicPair, answer report) {
 		l.t.Errorf("%s has %d and %d partitions, but verify disagrees", name, len(pair.source.partitions), len(pair.target.partitions))
 	}
 
+	// TestTopicsAndSettingsAreCompared pins what verify says of the records of such a topic.
 	if !pair.hasSamePartitions() {
 		return
 	}
@@ -264,6 +266,7 @@ func (l *life) failBack() {
 }
 
 // setRefusedStarts follows the advice of the partitions that can't tell where their copies end.
+// TestCopiesEndWhereTheRecordsProveIt pins which can tell, also after a mirror without transactions.
 func (l *life) setRefusedStarts(atMove map[*topic]topicPair) {
 	starts := map[string]int64{}
 	for _, topic := range l.topics {
@@ -291,6 +294,7 @@ func (l *life) setRefusedStarts(atMove map[*topic]topicPair) {
 }
 
 // removeMirrorMarks stands in for deleting their topic, which other histories still need.
+// TestAMirrorInTheOppositeDirectionIsRefused pins what the marks do.
 func (l *life) removeMirrorMarks() {
 	const marks = "__mqb_mirrors"
 	for _, log := range l.source.view(marks).partitions {

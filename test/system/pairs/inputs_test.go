@@ -65,7 +65,7 @@ type source struct {
 	change func(n int)
 }
 
-// filling says when an input can get its records.
+// filling says when an input can get its records. TestSnapshotEndsAfterTheRows pins that a snapshot ends.
 type filling int
 
 const (

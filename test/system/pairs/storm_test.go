@@ -45,6 +45,7 @@ type strike struct {
 	action action
 	point  string
 	// locks is set if a frozen owner holds a lock that nobody can take away.
+	// TestFrozenOwnerInSQLiteDoublesNothing pins what its successor gets.
 	locks bool
 }
 

@@ -63,6 +63,7 @@ func TestEnrich(t *testing.T) {
 	fleettest.Must(t, err)
 
 	// Workers that miss the same key at the same time each ask for it.
+	// TestWorkersThatMissOneKeyTogetherBothAsk pins that.
 	if string(got) != want.String() || requests.Load() > 10*customers {
 		t.Errorf("got %d bytes after %d requests, want %d: %.200s", len(got), requests.Load(), want.Len(), got)
 	}

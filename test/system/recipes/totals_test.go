@@ -392,7 +392,7 @@ func TestTotalsAreExactAfterAKillAndAFreezeAtEachPoint(t *testing.T) {
 			c := startTotalsCluster(t, hasOwnStores)
 			for _, point := range []string{"state.locked", "aggregate.saved", "tx.rows-sent", "tx.before-fence", "tx.committed"} {
 				c.killAt(point)
-				if !hasOwnStores || point != "state.locked" { // MySQL keeps the locks of a frozen node
+				if !hasOwnStores || point != "state.locked" { // see TestOnlyTheServersTimeoutEndsAFrozenSaveInMySQL
 					c.freezeAt(point)
 				}
 			}

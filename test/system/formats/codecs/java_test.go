@@ -50,6 +50,7 @@ func checkSchema(fingerprint, value, text string) error {
 	}
 
 	// Java hashes half a surrogate pair in a name as a question mark.
+	// TestHalfASurrogatePairIsHashedAsTheReplacementCharacter pins what mqb does.
 	if got := fmt.Sprintf("%x", schema.Fingerprint()); got != fingerprint && !strings.Contains(text, `"namespace":"\ud800"`) {
 		return fmt.Errorf("the fingerprint is %s", got)
 	}

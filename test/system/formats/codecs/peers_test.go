@@ -71,6 +71,8 @@ func exchange(t *testing.T, python, script string, convert func(folder)) {
 	run("check")
 }
 
+// The script draws only unions whose branches JSON tells apart. TestEachBranchReturns and TestUnionTakesTheBranchThatKeepsTheValue
+// pin the others. It allows JSON text in a derived schema, and TestADerivedFileHasJSONForUnionsAndRecursion pins where.
 func TestAvroWithFastavro(t *testing.T) {
 	t.Parallel()
 	// fastavro needs the other two for snappy and zstandard.
@@ -132,6 +134,8 @@ func (f folder) encodeAvro(encoder typed.FileEncoder, table *message.Table) []by
 	return file.Bytes()
 }
 
+// The script draws no unknown number for an enum of proto2. TestDecodingFollowsTheRulesOfTheFormat and
+// TestEncodingRefusesWhatWouldChange pin that.
 func TestProtobufWithPython(t *testing.T) {
 	t.Parallel()
 	exchange(t, harness.FormatPeers(t), "testdata/protobuf_peer.py", func(f folder) {

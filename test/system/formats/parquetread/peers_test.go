@@ -25,6 +25,7 @@ import (
 	"github.com/mqbridge/mqb/test/harness"
 )
 
+// The script never draws the lowest date or timestamp. TestOldAndRareForms pins them.
 func TestFilesOfPyarrowAndDuckDB(t *testing.T) {
 	t.Parallel()
 	directory, seeds := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_READ_SEEDS"), "12")

@@ -94,6 +94,8 @@ func writeFile(t *testing.T, path string, settings tabular.Settings, compression
 }
 
 // Each schema is written twice: from JSON with given types, and from pyarrow's file with its declared types.
+// The script allows other bounds for NaN and for long values, which TestBoundsOfOddValues pins. TestTypesHoldAllValues pins
+// the decimals that it leaves out, and TestFarYearNamesATypeThatHoldsIt the years.
 func TestPeersReadRandomSchemas(t *testing.T) {
 	t.Parallel()
 	folder, count := t.TempDir(), cmp.Or(os.Getenv("MQB_PARQUET_SEEDS"), "10")

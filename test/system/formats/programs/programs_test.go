@@ -22,6 +22,8 @@ func TestFilesOfPandasPolarsAndDuckDB(t *testing.T) {
 }
 
 // runJudge runs testdata/judge.py. The server, mqb and the programs' values each have another time zone.
+// Beyond its rules, it lets Spark refuse a file after a warning, and parses the items of a list<json>.
+// TestTypesThatSparkRefusesAreReplacedOrNamed and TestTypesHoldAllValues pin these two.
 func runJudge(t *testing.T, python string, args ...string) {
 	t.Helper()
 	database := harness.StartPostgres(t, "timezone=Europe/Berlin", "fsync=off", "log_min_messages=fatal").NewDatabase(t)

@@ -146,6 +146,7 @@ func (c *Company) Offsets(stops Stops) map[Place]int64 {
 }
 
 // Mistakes compares what a group has read after its move with what it had left unread. Nothing of that may have been compacted.
+// TestGroups pins the offsets of a group in compacted logs.
 func (c *Company) Mistakes(stops Stops, got Records) (twice, missed int) {
 	for _, p := range c.partitions {
 		read, isSeen := p.countBefore(stops), map[int]bool{}

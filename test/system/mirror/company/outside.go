@@ -58,6 +58,7 @@ type Cluster struct {
 	// Prefix precedes the original name of each topic.
 	Prefix string
 	// Header is the name of a header that the copy has added to each record, or "".
+	// The clients leave it out. TestTheOriginReplacesThatOfAnEarlierHopWithoutAllocating pins its value.
 	Header string
 }
 
