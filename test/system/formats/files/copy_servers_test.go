@@ -46,7 +46,7 @@ func TestPostgresSurvivesAFile(t *testing.T) {
 			(3, -1, 0, '-Infinity', 1e-300, false, '', '', '9999-12-31', '00:00', '9999-12-31 23:59:59', 'epoch', gen_random_uuid(), '"123"', '{}', '{}')`)
 
 	describe := func(table string) string {
-		return harness.PostgresValue[string](t, db, `SELECT jsonb_agg(to_jsonb(r) ORDER BY id)::text || (SELECT string_agg(replace(atttypid::regtype::text, 'jsonb', 'json'), ',' ORDER BY attnum)
+		return harness.PostgresValue[string](t, db, `SELECT jsonb_agg(to_jsonb(r) ORDER BY id)::text || (SELECT string_agg(atttypid::regtype::text, ',' ORDER BY attnum)
 			FROM pg_attribute WHERE attrelid = '`+table+`'::regclass AND attnum > 0) FROM `+table+` r`)
 	}
 	for _, name := range []string{"parquet", "avro"} {
