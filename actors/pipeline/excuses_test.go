@@ -214,16 +214,3 @@ func TestAJoinIsRepeatedWhileAnEarlierMessageWaits(t *testing.T) {
 		bubbleOf(t, func(t *testing.T, w *world) { joinTwice(t, w, kind) })
 	}
 }
-
-func TestJoinedStepsWarnOfARecordAfterTheOneThatStopsTheRoute(t *testing.T) {
-	t.Parallel()
-	steps := []string{`{cast: {a: int}}`, `{filter: 'b in [1]'}`}
-	for _, joins := range []bool{true, false} {
-		rig := newStepRig(t, steps, dropsThenStops, joins)
-		rig.run(t.Context(), batchOfPayloads(1, nil, [][]byte{[]byte(`{"a":1,"b":1}`)}))
-		rig.run(t.Context(), batchOfPayloads(2, nil, [][]byte{[]byte(`{"a":1,"b":1}`), []byte(`{"a":"x","b":1}`), []byte(`{"a":1,"b":"1"}`)}))
-		if (rig.log.Len() > 0) != joins {
-			t.Errorf("joined: %t, and the log is %q", joins, &rig.log)
-		}
-	}
-}

@@ -22,7 +22,7 @@ const sequential = "cluster/plan"
 var withoutRace = []string{
 	// These have one goroutine, and would take minutes.
 	"TestJoinedStepsDoWhatEachDoesAlone", "TestJoinedStepsDoWhatEachDoesAloneWithOddRecords", "TestJoinedStepsLeaveGrowthToEachStep",
-	"TestJoinedStepsAllocateNothingForARecord", "FuzzJoinedSteps",
+	"TestJoinedStepsAllocateNothingForARecord", "TestJoinedStepsWarnOfARecordAfterTheOneThatStopsTheRoute", "FuzzJoinedSteps",
 
 	"TestAFullRestartAtNewAddressesKeepsEverything",  // the detector sees a race of a library
 	"TestTenThousandPartitionsArePlacedAndTakenOver", // it would take over a minute
