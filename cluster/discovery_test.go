@@ -101,6 +101,26 @@ func TestNewGenerationDropsPartitionsThatItsSourceDoesNotKnow(t *testing.T) {
 	})
 }
 
+func TestOnlyAChangeOfTheInputMakesPartitionsWaitForItsListing(t *testing.T) {
+	inBubble(t, func(cluster *testCluster) {
+		cluster.startThree(3)
+		cluster.inventory.setLister("r", func(string) ([]connectors.Partition, error) { return nil, errors.New("no answer") })
+		cluster.putRoute("r", func(route *lease.Route) { route.Generation, route.ListedSince = 2, 1 })
+		if state := cluster.waitQuiet(time.Minute); len(state.owned) != 3 {
+			t.Errorf("with the same input, the owners are %v", state.owned)
+		}
+
+		cluster.putRoute("r", func(route *lease.Route) { route.Generation, route.ListedSince = 3, 3 })
+		if state := cluster.waitQuiet(time.Minute); len(state.owned) != 0 {
+			t.Errorf("the partitions of the old input still run: %v", state.owned)
+		}
+
+		cluster.inventory.setPartitions("r", "p-0002", "q", "s")
+		cluster.waitFor(time.Minute, hasPartitions(3, "p-0002", "q+", "s+"))
+		cluster.waitFor(testTimeout, spreadEvenly(3, "n1", "n2", "n3"))
+	})
+}
+
 // listPartly lists some partitions, and hides those with the attribute "hidden".
 func listPartly(partitions ...connectors.Partition) func(string) ([]connectors.Partition, error) {
 	return func(string) ([]connectors.Partition, error) {

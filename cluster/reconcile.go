@@ -102,8 +102,7 @@ func (n *Node) runnableRoutes(tables *tables) map[string]actors.Route {
 	return out
 }
 
-// desiredPartitions returns the partitions that are assigned to this node, in key
-// order.
+// desiredPartitions returns the partitions that are assigned to this node and may run, in key order.
 func (n *Node) desiredPartitions(tables *tables, routes map[string]actors.Route) []actors.Desired {
 	var keys []plan.Key
 	for key, assignment := range tables.assignments.rows {
@@ -117,7 +116,8 @@ func (n *Node) desiredPartitions(tables *tables, routes map[string]actors.Route)
 	for _, key := range keys {
 		assignment, current := tables.currentAssignment(key)
 		partition, exists := tables.currentPartition(key)
-		if _, runs := routes[key.Route]; !runs || !current || !exists || partition.value.Asleep != nil {
+		stored, runs := routes[key.Route]
+		if !runs || !current || !exists || partition.value.Asleep != nil || partition.value.Generation < stored.ListedSince {
 			continue
 		}
 

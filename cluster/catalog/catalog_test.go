@@ -236,6 +236,25 @@ func TestPositionCarriesOverOnlyWhereItMeansTheSame(t *testing.T) {
 	}
 }
 
+func TestAChangedInputHasToListItsPartitionsAgain(t *testing.T) {
+	t.Parallel()
+	for _, position := range []Position{PositionKeep, PositionEarliest} {
+		fixture := newFixture(t)
+		fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
+		fixture.applyFile(t, routeSpec(plainA, plainB, "batch_size: 7"), ApplyOptions{Position: position})
+		if got := fixture.readRoute(t, "r"); got.Generation != 2 || got.ListedSince != 0 {
+			t.Errorf("%s: after another batch_size, the route is %+v", position, got)
+		}
+
+		// A later change must not let the partitions of the old input run.
+		fixture.applyFile(t, routeSpec(plainB, plainB), ApplyOptions{Position: position})
+		fixture.applyFile(t, routeSpec(plainB, plainB, "batch_size: 8"), ApplyOptions{})
+		if got := fixture.readRoute(t, "r"); got.Generation != 4 || got.ListedSince != 3 {
+			t.Errorf("%s: after another input, the route is %+v", position, got)
+		}
+	}
+}
+
 func TestPositionKeepGoesOnAndKeepsTheSeries(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t)

@@ -108,6 +108,9 @@ var mutants = []mutant{
 	{"a scheduled run waits for the owners of the last", "cluster/schedules.go",
 		`len(owners) > 0`, `len(owners) < 0`,
 		"cluster", "TestARunWaitsForTheLastOwner"},
+	{"the partitions of an old input don't run", "cluster/reconcile.go",
+		`partition.value.Generation < stored.ListedSince`, `stored.ListedSince > stored.Generation`,
+		"cluster", "TestOnlyAChangeOfTheInputMakesPartitionsWaitForItsListing"},
 
 	// Parts.
 	{"the intent is committed before its part", "actors/pipeline/parts.go",
