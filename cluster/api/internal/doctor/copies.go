@@ -11,7 +11,7 @@ import (
 	"github.com/mqbridge/mqb/cluster/api/internal/redact"
 	"github.com/mqbridge/mqb/cluster/api/internal/view"
 	"github.com/mqbridge/mqb/cluster/api/internal/wire"
-	"github.com/mqbridge/mqb/internal/failure/panics"
+	"github.com/mqbridge/mqb/cluster/catalog"
 	"github.com/mqbridge/mqb/internal/kafka/copycheck"
 	"github.com/mqbridge/mqb/internal/text/wording"
 )
@@ -29,22 +29,14 @@ func (d *Doctor) checkCopies(ctx context.Context) []wire.Check {
 		return nil // checkStores reports it
 	}
 
-	found := make([][]wire.Check, len(list))
-	var checks panics.Group
-	checks.SetLimit(wire.MaxQuickChecks)
-	for i, entry := range list {
-		checks.Go(func() error {
-			// A route that ends makes no promise about what its sides do later.
-			if _, spec, err := d.Catalog.Spec(ctx, entry.Name); err == nil && spec.Enabled && !spec.ExitOnEmpty && copycheck.Refusal(spec) == nil {
-				found[i] = d.checkCopy(ctx, entry.Name)
-			}
+	return checkEach(ctx, list, wire.MaxQuickChecks, func(ctx context.Context, entry catalog.Entry) []wire.Check {
+		// A route that ends makes no promise about what its sides do later.
+		if _, spec, err := d.Catalog.Spec(ctx, entry.Name); err == nil && spec.Enabled && !spec.ExitOnEmpty && copycheck.Refusal(spec) == nil {
+			return d.checkCopy(ctx, entry.Name)
+		}
 
-			return nil
-		})
-	}
-
-	_ = checks.Wait()
-	return slices.Concat(found...)
+		return nil
+	})
 }
 
 func (d *Doctor) checkCopy(ctx context.Context, name string) (checks []wire.Check) {
@@ -82,18 +74,7 @@ func (d *Doctor) checkSyncs(ctx context.Context, about map[string]view.About) []
 	defer cancel()
 
 	names := slices.DeleteFunc(slices.Collect(maps.Keys(about)), func(name string) bool { return !about[name].IsSync || !about[name].Enabled })
-	found := make([][]wire.Check, len(names))
-	var reads panics.Group
-	reads.SetLimit(wire.MaxSyncReads)
-	for i, name := range names {
-		reads.Go(func() error {
-			found[i] = d.checkSync(ctx, name)
-			return nil
-		})
-	}
-
-	_ = reads.Wait()
-	return slices.Concat(found...)
+	return checkEach(ctx, names, wire.MaxSyncReads, d.checkSync)
 }
 
 // checkSync redacts its checks itself, since their advice comes from a connector.

@@ -35,19 +35,23 @@ func (d *Doctor) checkStores(ctx context.Context) []wire.Check {
 		return []wire.Check{failed(checkStore, "", "cannot read the routes: "+err.Error(), "")}
 	}
 
-	stores := d.Catalog.GroupByStore(list)
-	checks := make([][]wire.Check, len(stores))
-	var probes panics.Group
-	probes.SetLimit(parallelStores)
-	for i, store := range stores {
-		probes.Go(func() error {
-			checks[i] = d.checkStore(ctx, store)
+	return checkEach(ctx, d.Catalog.GroupByStore(list), parallelStores, d.checkStore)
+}
+
+// checkEach checks up to limit items at a time, and returns the results in the order of the items.
+func checkEach[T any](ctx context.Context, items []T, limit int, check func(context.Context, T) []wire.Check) []wire.Check {
+	found := make([][]wire.Check, len(items))
+	var group panics.Group
+	group.SetLimit(limit)
+	for i, item := range items {
+		group.Go(func() error {
+			found[i] = check(ctx, item)
 			return nil
 		})
 	}
 
-	_ = probes.Wait()
-	return slices.Concat(checks...)
+	_ = group.Wait()
+	return slices.Concat(found...)
 }
 
 // checkStore probes a store with the first route that can open it, and gives the result to the others.
@@ -113,21 +117,8 @@ func (d *Doctor) checkOwnState(ctx context.Context) (checks []wire.Check) {
 		return nil // checkStores reports it
 	}
 
-	servers := d.Catalog.GroupByState(list)
-	found := make([][]wire.Check, len(servers))
-	var inspections panics.Group
-	inspections.SetLimit(parallelStores)
-	for i, server := range servers {
-		inspections.Go(func() error {
-			found[i] = d.checkStateServer(ctx, server)
-			return nil
-		})
-	}
-
-	_ = inspections.Wait()
-
 	// Several logins may lead to one server. It is fine only if none of them finds a fault.
-	all := slices.Concat(found...)
+	all := checkEach(ctx, d.Catalog.GroupByState(list), parallelStores, d.checkStateServer)
 	hasFault, isListed := map[string]bool{}, map[wire.Check]bool{}
 	for _, check := range all {
 		hasFault[check.Subject] = hasFault[check.Subject] || check.Verdict != wire.VerdictOK
