@@ -105,8 +105,11 @@ func (b *Batch) Payload(i int) []byte {
 // Key returns the key of message i, nil if it has none.
 func (b *Batch) Key(i int) []byte {
 	msg := &b.msgs[i]
-	if msg.keyLen == noKey {
+	switch msg.keyLen {
+	case noKey:
 		return nil
+	case 0:
+		return []byte{} // the arena may be nil
 	}
 
 	return b.Arena[msg.keyOff : msg.keyOff+msg.keyLen : msg.keyOff+msg.keyLen]

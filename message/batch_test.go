@@ -12,7 +12,7 @@ import (
 // randomBatch has keys, times, metadata and rows. Some of its messages may have been changed or removed.
 func randomBatch(random *rand.Rand, tables []*message.Table) *message.Batch {
 	text := func() []byte { return fmt.Append(nil, random.Uint64())[:random.IntN(8)] }
-	batch := &message.Batch{Arena: []byte{}} // see TestAnEmptyKeyLooksLikeNoneWithoutAnArena
+	batch := &message.Batch{}
 	batch.DescribeAll(tables[random.IntN(len(tables))])
 	for i := range random.IntN(6) {
 		batch.Append(text(), random.Int64(), random.Int64())
@@ -83,13 +83,13 @@ func TestAppendAllCopiesLikeAppendFrom(t *testing.T) {
 	}
 }
 
-func TestAnEmptyKeyLooksLikeNoneWithoutAnArena(t *testing.T) {
+func TestAnEmptyKeyDiffersFromNone(t *testing.T) {
 	t.Parallel()
-	for payload, hasKey := range map[string]bool{"": false, "x": true} {
+	for _, payload := range []string{"", "x"} {
 		batch := message.NewBatch()
 		batch.Append([]byte(payload), 0, 1)
 		batch.SetKey([]byte{})
-		if (batch.Key(0) != nil) != hasKey {
+		if batch.Key(0) == nil {
 			t.Errorf("the key beside %q is %#v", payload, batch.Key(0))
 		}
 	}
