@@ -222,9 +222,24 @@ func TestPostgresFrozenCopyHoldsNoLocksAfterATakeover(t *testing.T) {
 		}})
 	}()
 
+	// A run holds no lock between its reads, so a session with its name stands for one that froze in a read.
 	<-frozen
+	const readAsCopy = `SELECT set_config('application_name', (SELECT min(application_name) FROM pg_stat_activity
+		WHERE datname = current_database() AND application_name LIKE '% copy'), false); BEGIN; TABLE t`
+	if _, err := harness.PostgresConnect(t, p.SourceURL).Exec(t.Context(), readAsCopy); err != nil {
+		t.Error(err)
+	}
+
+	lock := func() error {
+		_, err := harness.PostgresConnect(t, p.SourceURL).Exec(t.Context(), "BEGIN; LOCK TABLE t NOWAIT; COMMIT")
+		return err
+	}
+	if lock() == nil {
+		t.Error("the table is free before the takeover")
+	}
+
 	p.catchUp("t")
-	_, err := harness.PostgresConnect(t, p.SourceURL).Exec(t.Context(), "BEGIN; LOCK TABLE t NOWAIT; COMMIT")
+	err := lock()
 	if close(thaw); <-done == nil || err != nil {
 		t.Errorf("the frozen run has continued, or has kept its lock: %v", err)
 	}
