@@ -107,6 +107,26 @@ func (s script) replaceSwitch() {
 	})
 }
 
+// skipUnconfirmedKey sets the position past record 7, which only the output a has. Record 9 has the same key.
+// Runs that read nothing come in between, so deduplication doesn't take the new position for a commit of record 7.
+func (s script) skipUnconfirmedKey() {
+	s.inputs[0].appendRecords(7 - s.inputEnds()[0])
+	s.waitDone()
+
+	s.setFailure("b", isBroken)
+	s.inputs[0].appendRecords(1)
+	<-time.After(time.Second)
+
+	s.setFailure(inputID, isDown)
+	<-time.After(5 * time.Second)
+	s.skipRecords()
+	<-time.After(5 * time.Second)
+
+	s.setFailure("b", "")
+	s.setFailure(inputID, "")
+	s.inputs[0].appendRecords(2)
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
@@ -142,6 +162,8 @@ func excusedHistories() map[string]excusedHistory {
 				s.inputs[1].appendRecords(30)
 			})
 		}, keyTwice, "otherwise a crash may let a key pass twice"},
+
+		"checkpoint set skips a key": {routePlan{dedupKey: ownKey, groups: tables}, script.skipUnconfirmedKey, keyTwice, ""},
 
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},
