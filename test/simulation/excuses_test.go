@@ -127,6 +127,47 @@ func (s script) skipUnconfirmedKey() {
 	s.inputs[0].appendRecords(2)
 }
 
+// acknowledgeForDeletedRoute lets the frozen owner of a deleted route acknowledge message 7, which only the output a
+// of the new route has. The queue doesn't deliver it again, so its key is free for message 9.
+func (s script) acknowledgeForDeletedRoute() {
+	s.inputs[0].appendRecords(7 - s.inputEnds()[0])
+	s.waitDone()
+
+	// The owner writes the message, and freezes before it confirms the key.
+	s.setFailure("b", isHanging)
+	s.inputs[0].appendRecords(1)
+	<-time.After(time.Second)
+	owner := s.findOwner()
+	owner.freeze("state save")
+	s.setFailure("b", "")
+	<-time.After(time.Second)
+
+	s.setFailure("b", isBroken)
+	s.startAgain("delete", s.plan.clone())
+	<-time.After(time.Minute) // deduplication waits for the deleted route
+
+	s.setFailure(inputID, isDown)
+	<-time.After(5 * time.Second)
+	owner.thaw()
+	<-time.After(5 * time.Second)
+
+	s.setFailure("b", "")
+	s.setFailure(inputID, "")
+	s.inputs[0].appendRecords(2)
+}
+
+// findOwner returns the process that runs the only partition.
+func (s script) findOwner() *process {
+	for _, process := range s.w.alive {
+		if len(process.status()) > 0 {
+			return process
+		}
+	}
+
+	s.w.t.Fatalf("no node runs the route\n%s", s.w.describe())
+	return nil
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
@@ -164,6 +205,8 @@ func excusedHistories() map[string]excusedHistory {
 		}, keyTwice, "otherwise a crash may let a key pass twice"},
 
 		"checkpoint set skips a key": {routePlan{dedupKey: ownKey, groups: tables}, script.skipUnconfirmedKey, keyTwice, ""},
+		"a deleted route acknowledges late": {routePlan{isQueue: true, dedupKey: ownKey, groups: single(toTable("a"), outputPlan{id: "b", kind: "keyed"})},
+			script.acknowledgeForDeletedRoute, keyTwice, ""},
 
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},

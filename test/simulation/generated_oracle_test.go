@@ -261,7 +261,8 @@ func (g *generated) refusersOf(e *expectation) (refusers []string) {
 
 // mayPassTwice reports whether deduplication may let two of the messages pass: explain has a condition
 // that the history broke, or the operator has skipped one that an output had written.
-// TestWhatTheOracleExcuses pins both cases.
+// In a new series, the owner of a deleted route may still acknowledge the message that has the key.
+// TestWhatTheOracleExcuses pins all three.
 func (g *generated) mayPassTwice(e *expectation) bool {
 	if len(e.messages) > 1 && slices.ContainsFunc(e.messages, func(m messageID) bool { return g.oracle.skipped[messageID{P: m.P, N: m.N}] }) {
 		return true
