@@ -22,6 +22,7 @@ const (
 	messageLacks   = "an output lacks a message"
 	gapInGroup     = "an output lacks a message after its first one"
 	countsClash    = "two messages have one count, or one message has two"
+	letterPassed   = "a duplicate of a dead letter passes"
 )
 
 // excusedHistory causes a flaw that the oracle excuses.
@@ -168,6 +169,31 @@ func (s script) findOwner() *process {
 	return nil
 }
 
+// passDuplicateOfLetter ends the run of the first partition between the letter for record 8 and its commit.
+// The second partition waits for that key, and takes it before the record is read again.
+func (s script) passDuplicateOfLetter() {
+	for i, end := range s.inputEnds() {
+		s.inputs[i].appendRecords(8 - end)
+	}
+
+	s.waitDone()
+	s.setFailure(lettersID, isHanging)
+	s.setFailure("a", isFull)
+	for _, partition := range s.inputs {
+		partition.appendRecords(1)
+		<-time.After(time.Second)
+	}
+
+	s.setFailure(inputID, isDown)
+	s.setFailure("a", isBroken)
+	s.setFailure(lettersID, "")
+	<-time.After(200 * time.Millisecond) // before the next run begins
+
+	s.setFailure("a", "")
+	<-time.After(10 * time.Second)
+	s.setFailure(inputID, "")
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
@@ -207,6 +233,8 @@ func excusedHistories() map[string]excusedHistory {
 		"checkpoint set skips a key": {routePlan{dedupKey: ownKey, groups: tables}, script.skipUnconfirmedKey, keyTwice, ""},
 		"a deleted route acknowledges late": {routePlan{isQueue: true, dedupKey: ownKey, groups: single(toTable("a"), outputPlan{id: "b", kind: "keyed"})},
 			script.acknowledgeForDeletedRoute, keyTwice, ""},
+		"a letter is not committed": {routePlan{partitions: 2, dedupKey: sharedKey, dlq: "unique", groups: single(toTable("a"))},
+			script.passDuplicateOfLetter, letterPassed, ""},
 
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},
@@ -322,6 +350,7 @@ func (s script) findFlaws(series string) (flaws []string) {
 				note(r.messageID != rows[0].messageID, keyTwice)
 				note(r.messageID == rows[0].messageID && r.output != rows[0].output, inTwoCases)
 				note(isRefused && len(letters[r.messageID]) >= len(s.outside.refusers[r.messageID]), inOutputAndDLQ)
+				note(len(letters[r.messageID]) == 0 && len(letters.of(e)) > 0, letterPassed)
 				note(int64(r.Seen.Count) > r.N/3+1, countedTwice)
 				note(slices.ContainsFunc(earlier, func(other written) bool {
 					return r.Seen.Count > 0 && other.aggregateKey() == r.aggregateKey() && (other.messageID == r.messageID) != (other.Seen == r.Seen)

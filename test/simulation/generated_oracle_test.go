@@ -360,6 +360,7 @@ func (c *groupCheck) checkMessage(e *expectation) {
 	refusers := c.refusersOf(e)
 	hasRelapsed := slices.ContainsFunc(e.messages, func(m messageID) bool { return c.outside.relapsed[m] }) && (c.oracle.wasReshaped || c.plan.isFanout || c.group.switchBy != "" || c.first.isPacked)
 	// A duplicate of a dead letter may pass if the run ends before the letter's record is committed.
+	// TestWhatTheOracleExcuses pins that.
 	isOwnLetter := len(c.letters[rows[0].messageID]) > 0 && !slices.ContainsFunc(refusers, func(by string) bool { return !c.isOnWay(by) })
 	// A switch that moves into or out of a fanout loses its verdicts. explain has the condition for that.
 	lostVerdict := c.oracle.wasReshaped && slices.Contains(refusers, c.group.id)
