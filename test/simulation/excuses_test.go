@@ -23,6 +23,7 @@ const (
 	gapInGroup     = "an output lacks a message after its first one"
 	countsClash    = "two messages have one count, or one message has two"
 	letterPassed   = "a duplicate of a dead letter passes"
+	outOfOrder     = "a shared table is written out of order"
 )
 
 // excusedHistory causes a flaw that the oracle excuses.
@@ -194,10 +195,20 @@ func (s script) passDuplicateOfLetter() {
 	s.setFailure(inputID, "")
 }
 
+// acceptLettersLate lets the queue deliver messages again that the output a has refused. The table has later ones by then.
+func (s script) acceptLettersLate() {
+	s.setFailure(acksID, isDown)
+	s.during("a", isFull, nil)
+	s.restartNodes()
+	s.setFailure(acksID, "")
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
 	withLookup[0].hasLookup = true
+	sharing := between(byNumber)
+	sharing[0].sharesTable = true
 	breakB := func(s script) { s.during("b", isBroken, nil) }
 	becomeFanout := func(s script) {
 		s.during("b", isBroken, func() {
@@ -235,6 +246,7 @@ func excusedHistories() map[string]excusedHistory {
 			script.acknowledgeForDeletedRoute, keyTwice, ""},
 		"a letter is not committed": {routePlan{partitions: 2, dedupKey: sharedKey, dlq: "unique", groups: single(toTable("a"))},
 			script.passDuplicateOfLetter, letterPassed, ""},
+		"a queue and a shared table": {routePlan{isQueue: true, dlq: "unique", groups: sharing}, script.acceptLettersLate, outOfOrder, ""},
 
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},
@@ -351,6 +363,7 @@ func (s script) findFlaws(series string) (flaws []string) {
 				note(r.messageID == rows[0].messageID && r.output != rows[0].output, inTwoCases)
 				note(isRefused && len(letters[r.messageID]) >= len(s.outside.refusers[r.messageID]), inOutputAndDLQ)
 				note(len(letters[r.messageID]) == 0 && len(letters.of(e)) > 0, letterPassed)
+				note(group.sharesTable && slices.ContainsFunc(earlier, func(other written) bool { return other.N < r.N && other.order > r.order }), outOfOrder)
 				note(int64(r.Seen.Count) > r.N/3+1, countedTwice)
 				note(slices.ContainsFunc(earlier, func(other written) bool {
 					return r.Seen.Count > 0 && other.aggregateKey() == r.aggregateKey() && (other.messageID == r.messageID) != (other.Seen == r.Seen)

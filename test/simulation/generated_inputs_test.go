@@ -241,6 +241,10 @@ func (r *inputReader) readRecord(ctx context.Context, batch *message.Batch, id m
 func (r *inputReader) Settle(ctx context.Context, position message.Position) error {
 	number, _ := position.Number()
 	return r.p.call(ctx, "source settle", func() error {
+		if r.g.outside.failureOf(acksID) != "" {
+			return errLost
+		}
+
 		r.from.mu.Lock()
 		defer r.from.mu.Unlock()
 		if !r.isQueue {

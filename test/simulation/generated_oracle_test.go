@@ -393,6 +393,7 @@ func (c *groupCheck) checkRow(r written, e *expectation) {
 }
 
 // checkOrder checks that outputs which share a table were written in the order of the input.
+// A queue may deliver a refused message again after later ones were written, as TestWhatTheOracleExcuses pins.
 func (c *groupCheck) checkOrder(rows []written) {
 	if !c.group.sharesTable || c.first.isQueue || slices.ContainsFunc(c.ids, func(id string) bool { return !c.oracle.promisesOnce(id) }) {
 		return

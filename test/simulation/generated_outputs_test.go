@@ -62,8 +62,8 @@ func newOutside() *outside {
 		refusers: map[messageID][]string{}, accepted: map[string]bool{}, relapsed: map[messageID]bool{}, refusedAt: map[string]uint64{}}
 }
 
-// inputID names the input among the failures.
-const inputID = "input"
+// inputID names the input among the failures, and acksID its acknowledgements.
+const inputID, acksID = "input", "acks"
 
 func (o *outside) failureOf(id string) string {
 	o.mu.Lock()
