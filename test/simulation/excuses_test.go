@@ -24,6 +24,7 @@ const (
 	countsClash    = "two messages have one count, or one message has two"
 	letterPassed   = "a duplicate of a dead letter passes"
 	outOfOrder     = "a shared table is written out of order"
+	letterInCase   = "a dead letter of one case is in another case"
 )
 
 // excusedHistory causes a flaw that the oracle excuses.
@@ -203,12 +204,37 @@ func (s script) acceptLettersLate() {
 	s.setFailure(acksID, "")
 }
 
+// addCaseAfterLetter adds a case for record 8 after the output a has written its letter, but no output its position.
+func (s script) addCaseAfterLetter() {
+	s.inputs[0].appendRecords(8 - s.inputEnds()[0])
+	s.waitDone()
+
+	s.setFailure(lettersID, isHanging)
+	s.setFailure("a", isFull)
+	s.setFailure("b", isHanging) // if it were ahead, the previous version would catch up first
+	s.inputs[0].appendRecords(2)
+	<-time.After(100 * time.Millisecond)
+
+	s.setFailure("a", isBroken)
+	s.setFailure(lettersID, "")
+	<-time.After(200 * time.Millisecond)
+
+	for _, name := range generatedNodes {
+		s.w.crashNode(name)
+		defer s.w.startNode(name)
+	}
+
+	s.addCase("table")
+	s.setFailure("a", "")
+	s.setFailure("b", "")
+}
+
 func excusedHistories() map[string]excusedHistory {
 	tables, keyed, withLookup := single(toTable("a"), toTable("b")), between(byNumber), between(byNumber)
 	keyed[0].outputs[0].kind, keyed[0].outputs[1].kind = "keyed", "keyed"
 	withLookup[0].hasLookup = true
-	sharing := between(byNumber)
-	sharing[0].sharesTable = true
+	sharing, mixed := between(byNumber), between(byNumber)
+	sharing[0].sharesTable, mixed[0].outputs[1].kind = true, "keyed"
 	breakB := func(s script) { s.during("b", isBroken, nil) }
 	becomeFanout := func(s script) {
 		s.during("b", isBroken, func() {
@@ -247,6 +273,7 @@ func excusedHistories() map[string]excusedHistory {
 		"a letter is not committed": {routePlan{partitions: 2, dedupKey: sharedKey, dlq: "unique", groups: single(toTable("a"))},
 			script.passDuplicateOfLetter, letterPassed, ""},
 		"a queue and a shared table": {routePlan{isQueue: true, dlq: "unique", groups: sharing}, script.acceptLettersLate, outOfOrder, ""},
+		"a letter and a new case":    {routePlan{dlq: "unique", groups: mixed}, script.addCaseAfterLetter, letterInCase, ""},
 
 		"a queue and an aggregate": {routePlan{isQueue: true, aggregate: "postgres://state/db", groups: tables}, breakB,
 			countedTwice, "otherwise aggregate counts it twice"},
@@ -364,6 +391,7 @@ func (s script) findFlaws(series string) (flaws []string) {
 				note(isRefused && len(letters[r.messageID]) >= len(s.outside.refusers[r.messageID]), inOutputAndDLQ)
 				note(len(letters[r.messageID]) == 0 && len(letters.of(e)) > 0, letterPassed)
 				note(group.sharesTable && slices.ContainsFunc(earlier, func(other written) bool { return other.N < r.N && other.order > r.order }), outOfOrder)
+				note(group.switchBy != "" && !isRefused && len(letters[r.messageID]) > 0, letterInCase)
 				note(int64(r.Seen.Count) > r.N/3+1, countedTwice)
 				note(slices.ContainsFunc(earlier, func(other written) bool {
 					return r.Seen.Count > 0 && other.aggregateKey() == r.aggregateKey() && (other.messageID == r.messageID) != (other.Seen == r.Seen)

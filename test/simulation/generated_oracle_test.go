@@ -365,6 +365,7 @@ func (c *groupCheck) checkMessage(e *expectation) {
 	// A switch that moves into or out of a fanout loses its verdicts. explain has the condition for that.
 	lostVerdict := c.oracle.wasReshaped && slices.Contains(refusers, c.group.id)
 	// A keyed output has no fence that could refuse the late write of an earlier owner.
+	// A new case knows nothing of the letters of the old one. TestWhatTheOracleExcuses pins both.
 	if isOwnLetter && isOnce && !rows[0].isLate && !hasRelapsed && !lostVerdict && !c.first.isQueue && !c.oracle.gotCase[c.group.id] {
 		c.w.failf("%v is in %s and in the dlq; it was refused by %v", e.messages, rows[0].output, refusers)
 	}
