@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/mqbridge/mqb/message"
 )
 
 // TestOutages begins each history with a trial in a quiet cluster, where it is certain what must continue and what must
@@ -20,9 +22,49 @@ func TestOutages(t *testing.T) {
 	})
 }
 
+// outageBudget has room for the batches that runs keep while they wait.
+// TestAWaitingRouteCanHoldUpAnotherInASmallBudget pins what may happen with the usual budget.
+const outageBudget = 16 * budgetBytes
+
+// A route that holds nothing may overdraw a full budget, unless the waiting route has done so before.
+func TestAWaitingRouteCanHoldUpAnotherInASmallBudget(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		size                   int64
+		hasOverdrawn, isHeldUp bool
+	}{
+		{size: budgetBytes},
+		{size: budgetBytes, hasOverdrawn: true, isHeldUp: true},
+		{size: outageBudget, hasOverdrawn: true},
+	} {
+		budget := message.NewBudget(c.size)
+		waiting, fenced := budget.For("route lake"), budget.For("route rows")
+		fill := func(holder *message.Budget) (held message.Lease) {
+			for {
+				batch, ok := holder.TryAcquire(batchBytes)
+				if !ok {
+					return held
+				}
+
+				held.Join(batch)
+			}
+		}
+
+		if c.hasOverdrawn {
+			written := fill(fenced)
+			fill(waiting)
+			written.Release()
+		}
+
+		fill(waiting)
+		if _, ok := fenced.TryAcquire(batchBytes); ok == c.isHeldUp {
+			t.Errorf("%+v: the fenced route gets a batch: %t", c, ok)
+		}
+	}
+}
+
 func (w *world) runOutages() {
-	// Runs that wait keep their batches. With the usual budget, they would hold up the others.
-	w.budget = 16 * budgetBytes
+	w.budget = outageBudget
 	trial := trials[w.seed%uint64(len(trials))]
 	if trial.hasOldNode {
 		w.oldNode = nodes[w.rng.IntN(len(nodes))]
