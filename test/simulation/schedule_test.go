@@ -2,11 +2,13 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 
@@ -164,6 +166,7 @@ func (a *almanac) checkCommit(key, series string, rows []int64) {
 	case a.readsAll && (series != a.stored.Series || !a.stored.Runs.IsRunning()):
 		// An owner may be frozen in a commit until the claim of the next run fences it. If its run
 		// was complete, the commit can only have records that came after the run began.
+		// TestAFrozenOwnerCommitsAfterItsScheduledRunUntilTheNextOneClaims pins such a commit.
 		if !a.stored.Runs.Last.Failed && rows[0] < a.owed[key] {
 			a.w.failf("%v reach %s outside of their run", rows, key)
 		}
@@ -257,4 +260,73 @@ func TestScheduledTimesRunOnce(t *testing.T) {
 	})
 
 	t.Logf("%d scheduled times, %d runs, of which %d failed", planned.Load(), ran.Load(), failed.Load())
+}
+
+// The owner freezes in a commit, and its run fails, because no other node can claim the partition.
+func TestAFrozenOwnerCommitsAfterItsScheduledRunUntilTheNextOneClaims(t *testing.T) {
+	t.Parallel()
+	for name, isClaimed := range map[string]bool{"before the claim": false, "after the claim": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, 1)
+				defer w.reportFailures()
+				defer w.stopAll()
+
+				w.table.closeDelay = time.Millisecond
+				rows := w.fencedRoute()
+				w.routes, rows.logs = []*simRoute{rows}, rows.logs[:1]
+				rows.logs[0].appendRecords(1)
+
+				spec := rows.spec() + "  schedule: {cron: '0 0 1 7 *', read: all}\n"
+				if res, err := w.catalog.Apply(t.Context(), []byte(spec), catalog.ApplyOptions{}); err != nil || res[0].Err != nil {
+					t.Fatal(res, err)
+				}
+
+				trigger := func() lease.Route {
+					_, triggerErr := w.catalog.Trigger(t.Context(), rows.name, catalog.TriggerOptions{})
+					<-time.After(time.Minute)
+
+					entry, err := w.catalog.Get(t.Context(), rows.name)
+					if err := errors.Join(triggerErr, err); err != nil {
+						t.Fatal(err)
+					}
+
+					return entry.Route
+				}
+
+				entry, err := w.catalog.Get(t.Context(), rows.name)
+				if err != nil {
+					t.Fatal(err)
+				}
+
+				rows.uid = entry.Route.UID
+				w.startNode("n1")
+				owner := w.alive["n1"]
+				owner.freeze("table commit")
+				first := trigger()
+
+				w.table.hidesFence.Store(true)
+				w.startNode("n2")
+				<-time.After(5 * time.Minute)
+
+				second := trigger()
+				if !second.Runs.Last.Failed || second.Series == first.Series || rows.countRecords(0) > 0 {
+					t.Errorf("the first run has not failed without a record: %+v", second.Runs)
+				}
+
+				want := first.Series
+				if isClaimed {
+					want = second.Series
+					w.table.hidesFence.Store(false)
+					<-time.After(5 * time.Minute)
+				}
+
+				owner.thaw()
+				synctest.Wait()
+				if got := w.ledger.readRecord(rows.key(0)).Series; got != want || rows.countRecords(0) != 1 {
+					t.Errorf("the table has %d records of series %s, want one of %s", rows.countRecords(0), got, want)
+				}
+			})
+		})
+	}
 }

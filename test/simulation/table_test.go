@@ -35,6 +35,8 @@ type table struct {
 	// isRemoving means that a purge has begun to remove what the route has created.
 	isRemoving bool
 	hidesFence atomic.Bool // records can't be loaded
+	// closeDelay is how long a session outlasts the Close of its writer. Without it, Close may overtake a frozen commit.
+	closeDelay time.Duration
 }
 
 func newTable(world *world) *table {
@@ -320,6 +322,10 @@ func (x *txWriter) Open(ctx context.Context, claim connectors.Claim) (connectors
 func (x *txWriter) Close() error {
 	x.s.p.w.wg.Go(func() {
 		_ = x.s.p.waitThawed()
+		if delay := x.s.t.closeDelay; delay > 0 {
+			<-time.After(delay)
+		}
+
 		x.s.t.endSession(x.session)
 	})
 	return nil
