@@ -13,6 +13,7 @@ import (
 	"github.com/mqbridge/mqb/connectors"
 	"github.com/mqbridge/mqb/connectors/null"
 	"github.com/mqbridge/mqb/connectors/static"
+	"github.com/mqbridge/mqb/internal/lib/wait"
 	"github.com/mqbridge/mqb/message"
 	"github.com/mqbridge/mqb/middleware"
 	"github.com/mqbridge/mqb/route"
@@ -213,4 +214,32 @@ func TestAJoinIsRepeatedWhileAnEarlierMessageWaits(t *testing.T) {
 	for _, kind := range []string{tx, state, plain} {
 		bubbleOf(t, func(t *testing.T, w *world) { joinTwice(t, w, kind) })
 	}
+}
+
+// The position is durable, so the source may learn it from a run whose lease is in doubt.
+func TestARunThatStopsSettlesThroughAClosedGate(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		l, drain := w.claim(tx), make(chan struct{})
+		l.cfg.Drain = drain
+		l.cfg.InputGate = func() error {
+			if wait.IsClosed(drain) {
+				return connectors.ErrGateClosed
+			}
+
+			return nil
+		}
+
+		source := &scriptedReader{}
+		source.steps = append(source.steps, func(ctx context.Context) (*message.Batch, error) {
+			close(drain)
+			<-ctx.Done()
+			return batch(0, 10), nil
+		})
+
+		if _, err := l.run(t.Context(), source); err != nil || len(source.settled) != 1 || source.settled[0].Compare(pos(10)) != 0 {
+			t.Errorf("the run ends with %v, and has settled %v", err, source.settled)
+		}
+
+		w.once(10)
+	})
 }

@@ -209,7 +209,8 @@ func (r *reader) readBatch(ctx context.Context, end int64) (*message.Batch, erro
 }
 
 func (r *reader) Settle(ctx context.Context, position message.Position) error {
-	if r.f.p.w.isQuiet.Load() { // a run that stops settles without a gate
+	// A run that stops settles without a gate, as TestARunThatStopsSettlesThroughAClosedGate pins.
+	if r.f.p.w.isQuiet.Load() {
 		r.checkPermitted("settles")
 	}
 
