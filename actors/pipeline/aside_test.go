@@ -185,7 +185,9 @@ func setAsideWithCrashes(o *operator, kind string, seed uint64) {
 			seen = append(seen, o.confirm(err))
 		}
 
-		if kind != state { // a file is locked against a stale owner
+		// A file is locked against a stale owner while its successor has it open, as TestATakeoverWaitsForTheLock pins.
+		// TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside pins what happens afterwards.
+		if kind != state {
 			_ = run(stale)
 		}
 

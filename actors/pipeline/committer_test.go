@@ -453,7 +453,7 @@ func TestFencedRunWritesNothingThatCounts(t *testing.T) {
 		}
 
 		// A T3 sink contains the last write of the stale owner. An appended file would still be
-		// locked by it, so the next owner could not have opened it.
+		// locked by it, so the next owner could not have opened it, as TestATakeoverWaitsForTheLock pins.
 		if kind != plain && kind != state {
 			w.once(30)
 		}

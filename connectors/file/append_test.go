@@ -333,6 +333,41 @@ func TestATakeoverWaitsForTheLock(t *testing.T) {
 	}
 }
 
+// Only the lock keeps out an owner that froze before it opened the file. Once its successor has closed the file,
+// it takes the successor's commits for those of a restored store.
+func TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside(t *testing.T) {
+	t.Parallel()
+	cfg := Config{Path: filepath.Join(t.TempDir(), "out"), Format: "raw"}
+	commit := func(claim connectors.Claim, line string) []byte {
+		w := openAppender(t, cfg, claim)
+		put(t, w, line)
+		committed := state(t, w)
+		w.Committed(t.Context())
+		must(t, w.Close())
+
+		return committed
+	}
+
+	first := commit(ordersClaim(1), "1")
+	stale := withState(ordersClaim(1), first)
+	stale.Gate = func() error { return connectors.ErrGateClosed }
+	second := commit(withState(ordersClaim(2), first), "2")
+
+	must(t, openAppender(t, cfg, stale).Close())
+	if got := contentOf(t, cfg.Path); got != "1\n" {
+		t.Errorf("the file has %q", got)
+	}
+
+	saved, err := filepath.Glob(filepath.Join(filepath.Dir(cfg.Path), ".out.mqb.cut-*"))
+	if err != nil || len(saved) != 1 || contentOf(t, saved[0]) != "2\n" {
+		t.Errorf("the committed line is not in %v: %v", saved, err)
+	}
+
+	if _, err := appendTo(t, cfg, withState(ordersClaim(3), second)); !errors.Is(err, checkpoint.ErrRegressed) {
+		t.Errorf("the next owner gets %v", err)
+	}
+}
+
 // An existing file is continued unchanged. If another program left its last record without a
 // delimiter, our first record doesn't join it. The delimiter is written only after the length of
 // the file is known.
