@@ -3,14 +3,17 @@
 package dbsync
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/mqbridge/mqb/internal/db"
+	"github.com/mqbridge/mqb/internal/db/postgres"
 	"github.com/mqbridge/mqb/internal/db/relay"
 	"github.com/mqbridge/mqb/internal/replica"
 	"github.com/mqbridge/mqb/test/harness"
@@ -157,6 +160,44 @@ func TestPostgresCopyWithoutAKeyGivesUpItsSnapshotOnlyIfItMust(t *testing.T) {
 			t.Errorf("%s: got %v", sql, err)
 		}
 	}
+}
+
+// A copy gives way by itself, so it can't while it is frozen. To the server, the stalled proxy looks the same.
+func TestPostgresFrozenCopyBlocksAMigrationUntilItWakes(t *testing.T) {
+	t.Parallel()
+	p := newPostgresPair(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	migration := harness.PostgresConnect(t, p.SourceURL)
+
+	source, err := url.Parse(p.SourceURL)
+	p.must(err)
+	proxy := harness.NewProxy(t, source.Host)
+	source.Host = proxy.Addr
+	p.SourceURL = source.String()
+
+	isLocked, release := proxy.Hold(func(request []byte) bool { return bytes.Contains(request, []byte("ROLLBACK TO unlocked")) })
+	copied := make(chan error, 1)
+	go func() {
+		_, err := p.readOnlyTable("", 0, func() {})
+		copied <- err
+	}()
+
+	select {
+	case <-isLocked:
+	case err := <-copied:
+		t.Fatalf("the copy has ended without a lock: %v", err)
+	}
+
+	proxy.Still(harness.Requests, harness.Replies)
+
+	const lockNotAvailable = "55P03"
+	if _, err := migration.Exec(t.Context(), "SET LOCAL lock_timeout = '800ms'; ALTER TABLE t ADD v int"); postgres.Code(err) != lockNotAvailable {
+		t.Errorf("the migration has not waited for the frozen copy: %v", err)
+	}
+
+	proxy.Heal()
+	release()
+	p.must(<-copied)
+	p.inSource("ALTER TABLE t ADD w int")
 }
 
 func TestPostgresCopyReadsTheKeyRangesOfEarlierReleases(t *testing.T) {

@@ -38,6 +38,7 @@ const (
 	pauseLength   = 40 * time.Millisecond
 	stallPatience = 4 * time.Second
 	// lockPatience is how long a statement waits for the locks of a frozen sync, which is then thawed.
+	// TestPostgresFrozenCopyBlocksAMigrationUntilItWakes pins that wait.
 	lockPatience = 500 * time.Millisecond
 )
 
