@@ -186,7 +186,7 @@ func setAsideWithCrashes(o *operator, kind string, seed uint64) {
 		}
 
 		// A file is locked against a stale owner while its successor has it open, as TestATakeoverWaitsForTheLock pins.
-		// TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside pins what happens afterwards.
+		// Afterwards its gate stops it, as TestAStaleOwnerThatGetsTheLockCutsNothing pins.
 		if kind != state {
 			_ = run(stale)
 		}

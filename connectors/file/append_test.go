@@ -333,9 +333,8 @@ func TestATakeoverWaitsForTheLock(t *testing.T) {
 	}
 }
 
-// Only the lock keeps out an owner that froze before it opened the file. Once its successor has closed the file,
-// it takes the successor's commits for those of a restored store.
-func TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside(t *testing.T) {
+// An owner that froze before it opened the file gets the lock once its successor has closed the file.
+func TestAStaleOwnerThatGetsTheLockCutsNothing(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Path: filepath.Join(t.TempDir(), "out"), Format: "raw"}
 	commit := func(claim connectors.Claim, line string) []byte {
@@ -353,18 +352,13 @@ func TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside(t *testing.T) {
 	stale.Gate = func() error { return connectors.ErrGateClosed }
 	second := commit(withState(ordersClaim(2), first), "2")
 
-	must(t, openAppender(t, cfg, stale).Close())
-	if got := contentOf(t, cfg.Path); got != "1\n" {
+	if _, err := appendTo(t, cfg, stale); !errors.Is(err, connectors.ErrGateClosed) {
+		t.Errorf("the stale owner gets %v", err)
+	}
+
+	commit(withState(ordersClaim(3), second), "3")
+	if got := contentOf(t, cfg.Path); got != "1\n2\n3\n" {
 		t.Errorf("the file has %q", got)
-	}
-
-	saved, err := filepath.Glob(filepath.Join(filepath.Dir(cfg.Path), ".out.mqb.cut-*"))
-	if err != nil || len(saved) != 1 || contentOf(t, saved[0]) != "2\n" {
-		t.Errorf("the committed line is not in %v: %v", saved, err)
-	}
-
-	if _, err := appendTo(t, cfg, withState(ordersClaim(3), second)); !errors.Is(err, checkpoint.ErrRegressed) {
-		t.Errorf("the next owner gets %v", err)
 	}
 }
 

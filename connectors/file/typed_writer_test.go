@@ -81,6 +81,27 @@ func TestTypedFileHasEachCommittedRecordOnce(t *testing.T) {
 	})
 }
 
+func TestAStaleOwnerLeavesTheSpoolOfItsSuccessor(t *testing.T) {
+	eachTypedFormat(t, func(t *testing.T, cfg Config) {
+		cfg.Path = filepath.Join(t.TempDir(), "out")
+		r, want := newTypedRig(t, cfg), numberedObjects(0, 4)
+		r.commit(want[:2]...)
+		stale := r.claim
+		stale.Gate = func() error { return connectors.ErrGateClosed }
+		r.commit(want[2:]...)
+		current := r.claim
+
+		r.claim = stale
+		if err := r.restart(); !errors.Is(err, connectors.ErrGateClosed) {
+			t.Errorf("the stale owner gets %v", err)
+		}
+
+		r.claim = current
+		must(t, r.restart())
+		wantRecords(t, r.complete(), want)
+	})
+}
+
 func writeWithCrashes(t *testing.T, cfg Config, random *rand.Rand) {
 	r, crash := newTypedRig(t, cfg), errors.New("crash")
 	var want []string

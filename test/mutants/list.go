@@ -130,6 +130,9 @@ var mutants = []mutant{
 		"connectors/file", "TestPartThatIsThereIsKept"},
 
 	// Appending to one file.
+	{"append: a stale owner cuts nothing", "connectors/file/internal/filesink/append_open.go",
+		`return w.claim.Gate()`, `return nil`,
+		"connectors/file", "TestAStaleOwnerThatGetsTheLockCutsNothing"},
 	{"append: cut to what was committed", "connectors/file/internal/filesink/append_cut.go",
 		`if err := w.file.Truncate(committed); err != nil {`, `if err := error(nil); err != nil {`,
 		"connectors/file", "TestATornTailIsCutOffAtRestart"},

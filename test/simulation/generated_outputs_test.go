@@ -343,7 +343,7 @@ func openLog(ctx context.Context, w *outputWriter) (connectors.Writer, error) {
 	l := &logWriter{outputWriter: w, file: w.ID + " " + w.claim.Series + "/" + w.claim.Partition.ID}
 	committed, hasState := strings.CutPrefix(string(w.claim.Record.SinkState), l.file+" ")
 	return l, w.write(ctx, func(o *outside) error {
-		// A real file has no epoch, as TestAStaleOwnerThatGetsTheLockMovesCommittedLinesAside pins.
+		// A real file has no epoch, but a lock and the gate, as TestAStaleOwnerThatGetsTheLockCutsNothing pins.
 		if o.logOwner[l.file] > w.claim.Epoch {
 			return connectors.ErrSuspect
 		}

@@ -177,7 +177,7 @@ func (w *ownedFile) lockFile(ctx context.Context, exists bool, own ownership) er
 				return w.wrapError("stat", err)
 			}
 
-			return nil
+			return w.checkOwner()
 		}
 
 		_ = w.file.Close()
@@ -185,6 +185,16 @@ func (w *ownedFile) lockFile(ctx context.Context, exists bool, own ownership) er
 			return err
 		}
 	}
+}
+
+// checkOwner keeps a stale owner that has got the lock from cutting what a successor has committed. A replay
+// has no lease, and would take the call for a write.
+func (w *ownedFile) checkOwner() error {
+	if letter.IsReplay(w.claim.Partition) {
+		return nil
+	}
+
+	return w.claim.Gate()
 }
 
 func (w *ownedFile) openFile(exists bool) error {
