@@ -101,13 +101,13 @@ func TestNewGenerationDropsPartitionsThatItsSourceDoesNotKnow(t *testing.T) {
 	})
 }
 
-func TestOnlyAChangeOfTheInputMakesPartitionsWaitForItsListing(t *testing.T) {
+func TestThePartitionsOfAnOldInputDoNotRunInANewSeries(t *testing.T) {
 	inBubble(t, func(cluster *testCluster) {
 		cluster.startThree(3)
 		cluster.inventory.setLister("r", func(string) ([]connectors.Partition, error) { return nil, errors.New("no answer") })
 		cluster.putRoute("r", func(route *lease.Route) { route.Generation, route.ListedSince = 2, 1 })
 		if state := cluster.waitQuiet(time.Minute); len(state.owned) != 3 {
-			t.Errorf("with the same input, the owners are %v", state.owned)
+			t.Errorf("in the same series, the owners are %v", state.owned)
 		}
 
 		cluster.putRoute("r", func(route *lease.Route) { route.Generation, route.ListedSince = 3, 3 })

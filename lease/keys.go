@@ -215,7 +215,8 @@ type Route struct {
 	Series     string `json:"series"`
 	Generation uint64 `json:"generation"`
 	Spec       string `json:"spec"`
-	// ListedSince is the last generation that may have other partitions. Those that an earlier one has listed don't run.
+	// ListedSince is the first generation of the spec with which this series began. A partition that only an earlier
+	// one has listed doesn't run, since it may belong to another input, which would be read again.
 	ListedSince uint64 `json:"listed_since,omitempty"`
 	// Change says where Spec comes from. Older releases drop it when they write the route.
 	Change Change `json:"change,omitzero"`

@@ -46,11 +46,13 @@ func (r *Route) takeSince() (err error) {
 
 // StartAt makes the partitions of a new series start at a time.
 func (r *Route) StartAt(since time.Time) {
-	r.Since, r.AfterCopies, r.Rewound, r.RewoundPartitions = since, false, false, nil
+	r.Since, r.AfterCopies, r.Rewound, r.RewoundPartitions, r.ListedSince = since, false, false, nil, r.Change.Generation
 }
 
 // Rewind makes the partitions of a new series start at their beginning.
-func (r *Route) Rewind() { r.Since, r.AfterCopies, r.Rewound = time.Time{}, false, true }
+func (r *Route) Rewind() {
+	r.Since, r.AfterCopies, r.Rewound, r.ListedSince = time.Time{}, false, true, r.Change.Generation
+}
 
 // SinceOf returns the time at which a partition starts, or zero.
 func (r *Route) SinceOf(partition string) time.Time {

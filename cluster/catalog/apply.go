@@ -361,13 +361,8 @@ func (c *Catalog) changeRoute(ctx context.Context, entry Entry, def definition, 
 		}
 	}
 
-	needsNoPosition := false
-	if len(res.Changes) > 0 || redivision != "" {
-		next.ListedSince = next.Generation
-		// The next run of such a schedule starts at the beginning anyway.
-		needsNoPosition = def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
-	}
-
+	// The next run of such a schedule starts at the beginning anyway.
+	needsNoPosition := (len(res.Changes) > 0 || redivision != "") && def.Spec.Schedule != nil && def.Spec.Schedule.ReadsAll && !next.Runs.IsRunning()
 	if opts.Position == PositionEarliest || opts.chosenStart() != "" || needsNoPosition {
 		next.Series, res.Position = c.cfg.NewID(), "starts again "+cmp.Or(opts.chosenStart(), "at the beginning")
 		next.Rewind()

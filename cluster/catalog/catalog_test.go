@@ -236,23 +236,30 @@ func TestPositionCarriesOverOnlyWhereItMeansTheSame(t *testing.T) {
 	}
 }
 
-func TestAChangedInputHasToListItsPartitionsAgain(t *testing.T) {
+// A partition that keeps its position must run without a listing, since its log may have just been renamed.
+func TestOnlyANewSeriesWaitsForTheListingOfItsSpec(t *testing.T) {
 	t.Parallel()
-	for _, position := range []Position{PositionKeep, PositionEarliest} {
-		fixture := newFixture(t)
-		fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
-		fixture.applyFile(t, routeSpec(plainA, plainB, "batch_size: 7"), ApplyOptions{Position: position})
-		if got := fixture.readRoute(t, "r"); got.Generation != 2 || got.ListedSince != 0 {
-			t.Errorf("%s: after another batch_size, the route is %+v", position, got)
-		}
-
-		// A later change must not let the partitions of the old input run.
-		fixture.applyFile(t, routeSpec(plainB, plainB), ApplyOptions{Position: position})
-		fixture.applyFile(t, routeSpec(plainB, plainB, "batch_size: 8"), ApplyOptions{})
-		if got := fixture.readRoute(t, "r"); got.Generation != 4 || got.ListedSince != 3 {
-			t.Errorf("%s: after another input, the route is %+v", position, got)
+	fixture := newFixture(t)
+	wantListedSince := func(want uint64, when string) {
+		t.Helper()
+		if got := fixture.readRoute(t, "r").ListedSince; got != want {
+			t.Errorf("%s, partitions run from generation %d, want %d", when, got, want)
 		}
 	}
+
+	fixture.applyFile(t, routeSpec(plainA, plainB), ApplyOptions{})
+	fixture.applyFile(t, routeSpec(plainB, plainA), ApplyOptions{Position: PositionKeep})
+	wantListedSince(0, "with kept positions")
+
+	if _, err := fixture.Reset(t.Context(), "r", ""); err != nil {
+		t.Fatal(err)
+	}
+
+	wantListedSince(2, "after a reset")
+	fixture.applyFile(t, routeSpec(plainA, plainA), ApplyOptions{Position: PositionEarliest})
+	wantListedSince(4, "with another input")
+	fixture.applyFile(t, routeSpec(plainA, plainA, "batch_size: 8"), ApplyOptions{})
+	wantListedSince(4, "after a later change")
 }
 
 func TestPositionKeepGoesOnAndKeepsTheSeries(t *testing.T) {

@@ -110,7 +110,7 @@ var mutants = []mutant{
 		"cluster", "TestARunWaitsForTheLastOwner"},
 	{"the partitions of an old input don't run", "cluster/reconcile.go",
 		`partition.value.Generation < stored.ListedSince`, `stored.ListedSince > stored.Generation`,
-		"cluster", "TestOnlyAChangeOfTheInputMakesPartitionsWaitForItsListing"},
+		"cluster", "TestThePartitionsOfAnOldInputDoNotRunInANewSeries"},
 
 	// Parts.
 	{"the intent is committed before its part", "actors/pipeline/parts.go",

@@ -50,6 +50,11 @@ func (s *Snapshot) Leases(about map[string]About) wire.Leases {
 		partitions[p] = true
 	}
 
+	// While a changed input can't be listed, the partitions of the old one are still stored.
+	problems := s.routeErrors()
+	maps.DeleteFunc(partitions, func(p Key, _ bool) bool {
+		return problems[p.Route].Error != "" && s.Partitions[p].Generation < s.Routes[p.Route].ListedSince
+	})
 	for p := range s.Owners {
 		partitions[p] = true
 	}
@@ -83,7 +88,7 @@ func (s *Snapshot) Leases(about map[string]About) wire.Leases {
 		out.Leases = append(out.Leases, l)
 	}
 
-	out.Problems = slices.SortedFunc(maps.Values(s.routeErrors()), func(a, b wire.Problem) int { return cmp.Compare(a.Route, b.Route) })
+	out.Problems = slices.SortedFunc(maps.Values(problems), func(a, b wire.Problem) int { return cmp.Compare(a.Route, b.Route) })
 	slices.SortFunc(out.Leases, compareLeases)
 	out.Summary = s.summarizeLeases(len(partitions), asleep, resting)
 	return out

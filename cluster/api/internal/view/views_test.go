@@ -67,6 +67,24 @@ func TestUnassignedPartitionsSayWhy(t *testing.T) {
 	}
 }
 
+func TestAnInputThatCannotBeListedHidesThePartitionsOfTheOldOne(t *testing.T) {
+	t.Parallel()
+	s := cluster()
+	stored := s.Routes["orders"]
+	stored.ListedSince = 2
+	s.Routes["orders"] = stored
+	s.Partitions[Key{"orders", "old"}] = lease.Partition{ID: "old", Generation: 1}
+	s.Partitions[Key{"orders", "new"}] = lease.Partition{ID: "new", Generation: 2}
+	if got := s.Leases(ordersAbout).Leases; len(got) != 2 {
+		t.Errorf("before the listing, the leases are %+v", got)
+	}
+
+	s.Statuses["n1"] = lease.NodeStatus{Routes: []lease.RouteStatus{{Route: "orders", Error: "no such file"}}}
+	if got := s.Leases(ordersAbout).Leases; len(got) != 1 || got[0].Partition != "new" {
+		t.Errorf("after it has failed, the leases are %+v", got)
+	}
+}
+
 func TestOwnedPartitionShowsItsReport(t *testing.T) {
 	t.Parallel()
 	s := cluster()
