@@ -423,7 +423,8 @@ func (b *KafkaBroker) AddPartitions(t testing.TB, topic string, total int) {
 
 func (b *KafkaBroker) awaitLeaders(t testing.TB, adm *kadm.Client, topic string, partitions int) {
 	t.Helper()
-	Eventually(t, 30*time.Second, func() error {
+	// The broker creates one log after the other, so the wait grows with their number.
+	Eventually(t, 30*time.Second+time.Duration(partitions)*150*time.Millisecond, func() error {
 		ends, err := adm.ListEndOffsets(t.Context(), topic)
 		if err == nil {
 			err = ends.Error()
